@@ -140,6 +140,8 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
         host's network, and in one of its engine. (): the engine chooses.
     alloc_dir: ALLOC/alloc: shared by the tasks of the allocation (NOMAD_ALLOC_DIR).
     task_dir: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
+    anonymous_volumes_dir: where the group keeps the anonymous volumes of its containers. A driver creates it if it has
+        any. "": they end with the container.
     devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
         that isolates its tasks has to add the nodes and the mounts.
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
@@ -162,6 +164,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     alloc_dir: str
     task_dir: str
     mounts: tuple[Mount, ...] = ()
+    anonymous_volumes_dir: str = ""
     devices: Reservation = Reservation()
     logs: LogConfig
     host_name_servers: tuple[str, ...] = ()

@@ -22,6 +22,7 @@ _MS_NOSUID = 2
 _MS_NODEV = 4
 _MS_NOEXEC = 8
 _MS_REMOUNT = 32
+_MS_NOSYMFOLLOW = 256
 _MS_BIND = 4096
 _MS_REC = 16384
 _MS_PRIVATE = 1 << 18
@@ -75,6 +76,15 @@ def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> N
         except OSError:
             syscalls.umount(target, _MNT_DETACH)
             raise
+
+
+def hide_links(path: str) -> None:
+    """Give this process mounts of its own, in which no link below a directory is followed. Raises OSError."""
+    syscalls.unshare(syscalls.CLONE_NEWNS)
+    syscalls.mount("", "/", "", _MS_PRIVATE | _MS_REC)
+    syscalls.mount(path, path, "", _MS_BIND | _MS_REC)
+    kept = os.statvfs(path).f_flag & sum(_FLAGS.values())
+    syscalls.mount("", path, "", _MS_BIND | _MS_REMOUNT | _MS_NOSYMFOLLOW | kept)
 
 
 def make_shared(path: Path) -> None:

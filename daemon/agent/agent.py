@@ -227,7 +227,7 @@ class Agent:
                 serve_api=self._http.channel.add if self.config.http.enabled else None,
             )
             await self._node.start()
-        endpoints = self._node.endpoints, NodeMonitor(self._monitor)
+        endpoints = self._node.endpoints, self._node.volume_endpoints, NodeMonitor(self._monitor)
         if self._server is not None:
             self._server.to_node.use_local(self._node.node_id, *endpoints)
         else:

@@ -9,6 +9,7 @@ from daemon.api.alloc_files import *
 from daemon.api.allocs import *
 from daemon.api.audit import *
 from daemon.api.autopilot import *
+from daemon.api.backups import *
 from daemon.api.base import *
 from daemon.api.cluster import *
 from daemon.api.connect import *
@@ -42,4 +43,5 @@ from daemon.api.templates import *
 from daemon.api.variables import *
 from daemon.api.vault import *
 from daemon.api.views import *
+from daemon.api.volume_data import *
 from daemon.api.volumes import *

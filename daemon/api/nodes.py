@@ -38,8 +38,12 @@ class NodeEligibilityRequest(Write, frozen=True, kw_only=True):
 class DrainSpec(Wire, frozen=True, kw_only=True):
     """The requested drain. `deadline_ns`: 0 means no deadline, a negative number means at once."""
 
+    newer: ClassVar[dict[str, int]] = {"move_volumes": 4}
+
     deadline_ns: int = 0
     ignore_system_jobs: bool = False
+    #: not in Nomad.
+    move_volumes: bool = False
 
 
 class NodeDrainRequest(Write, frozen=True, kw_only=True):

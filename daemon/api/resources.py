@@ -6,6 +6,7 @@ Commands about one kind import the module of that kind instead, so that they sta
 from typing import Any
 
 from daemon.api.acl import POLICIES, ROLES, TOKENS
+from daemon.api.backups import BACKUP_TARGETS
 from daemon.api.login import AUTH_METHODS, BINDING_RULES
 from daemon.api.namespaces import NAMESPACES
 from daemon.api.node_pools import NODE_POOLS
@@ -17,6 +18,7 @@ RESOURCES: tuple[Resource[Any], ...] = (
     QUOTAS,
     NODE_POOLS,
     NAMESPACES,
+    BACKUP_TARGETS,
     POLICIES,
     ROLES,
     AUTH_METHODS,

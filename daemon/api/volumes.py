@@ -4,6 +4,7 @@ from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
+from daemon.model.backup import BackupRepository
 from daemon.model.base import Wire
 from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 
@@ -13,6 +14,8 @@ class VolumePutRequest(Write, frozen=True, kw_only=True):
 
     volume: DynamicVolume
     is_new: bool = False
+    #: the client does not know the `backup` block, so the stored one stays.
+    keeps_backup: bool = False
 
 
 class VolumeDeleteRequest(Write, frozen=True, kw_only=True):
@@ -34,6 +37,17 @@ class VolumeResponse(Answer, frozen=True, kw_only=True):
     volume: DynamicVolume
     allocations: tuple[Allocation, ...] = ()
     claims: tuple[VolumeClaim, ...] = ()
+    #: the jobs whose data it has.
+    bound_jobs: tuple[str, ...] = ()
+    #: of the current step of its operation; 0: unknown.
+    done_bytes: int = 0
+    total_bytes: int = 0
+    #: the names of the volumes that move with it, and of those with its earlier data, the oldest first.
+    companions: tuple[str, ...] = ()
+    superseded: tuple[str, ...] = ()
+    repository: BackupRepository | None = None
+    #: why its backups cannot work.
+    backup_problem: str = ""
 
 
 class ClaimStub(Wire, frozen=True, kw_only=True):

@@ -117,8 +117,21 @@ TABLE: tuple[Entry, ...] = (
     Entry("volume list", "volumes:list_", "List the dynamic host volumes and the CSI volumes."),
     Entry("volume status", "volumes:status", "List the volumes, or show one with its allocations."),
     Entry("volume delete", "volumes:delete", "Remove a volume with its data."),
+    Entry("volume move", "volume_data:move", "Move a volume and its jobs to another node."),
+    Entry("volume backup", "volume_data:backup", "Back up a volume now."),
+    Entry("volume backups", "volume_data:backups", "List the backups of volumes."),
+    Entry("volume restore", "volume_data:restore", "Replace the data of a volume by a backup."),
+    Entry("volume cancel", "volume_data:cancel", "End a move, restore or backup."),
+    Entry("volume release", "volume_data:release", "Let a job start without its data."),
+    Entry("volume export", "volume_data:export", "Write a volume to a tar archive."),
+    Entry(
+        "volume import", "volume_data:import_", "Fill an empty volume from a tar archive or a Docker volume."
+    ),
     Entry("volume deregister", "csi:deregister", "Remove a CSI volume, and leave its data."),
     Entry("volume detach", "csi:detach", "Release a CSI volume from a node that cannot unmount it."),
+    *plain_commands(
+        "backup-target", "a backup target", "backup targets", "Manage the storage locations of backups."
+    ),
     Entry("node", "", "Inspect and manage the nodes that run tasks."),
     Entry("node status", "node_status:status", "List nodes, or show one node."),
     Entry(
@@ -271,6 +284,9 @@ TABLE: tuple[Entry, ...] = (
     Entry("operator snapshot", "", "Back up and restore the state of the cluster."),
     Entry("operator snapshot save", "operator_snapshot:save", "Save the state to a file."),
     Entry("operator snapshot restore", "operator_snapshot:restore", "Replace the state with a saved one."),
+    Entry(
+        "operator snapshot fetch", "operator_snapshot:fetch", "Download a saved state from a backup target."
+    ),
     Entry("operator snapshot inspect", "operator_snapshot:inspect", "Check a saved state. Needs no agent."),
     Entry("operator audit", "operator_audit:audit", "Show and follow the audit log of all servers."),
     Entry("operator metrics", "operator_metrics:metrics", "Print the metrics of an agent."),
@@ -331,7 +347,7 @@ MISSING = {
     "operator snapshot state": "`encamp operator snapshot inspect` summarizes a snapshot",
     "system reconcile": "the counts of jobs change together with their allocations, and need no repair",
     "volume init": "`encamp help volumes` has an example file",
-    "volume snapshot": "take snapshots with the tools of the storage",
+    "volume snapshot": "use `encamp volume backup`, or for a CSI volume the tools of its storage",
 }
 
 

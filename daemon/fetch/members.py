@@ -51,9 +51,7 @@ class Member(NamedTuple):
     mtime: float | None = None
 
 
-def tar_members(file: BinaryIO, *, needs_end_marker: bool) -> Iterator[Member]:
-    """The members of a tar archive with any compression. Raises: Damaged, tarfile.TarError, OSError."""
-
+def open_tar(stream: Readable, *, needs_end_marker: bool, advice: str = "") -> tarfile.TarFile:
     class StrictInfo(tarfile.TarInfo):
         @classmethod
         def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
@@ -67,15 +65,25 @@ def tar_members(file: BinaryIO, *, needs_end_marker: bool) -> Iterator[Member]:
                 if not isinstance(error, tarfile.EmptyHeaderError):  # type: ignore[attr-defined]
                     raise Damaged(f"the header at byte {archive.offset} is corrupt ({error})") from None
                 if needs_end_marker:
-                    advice = "if the archive is intact, set its checksum in options"
-                    raise Damaged(f"it is truncated: its end marker is missing; {advice}") from None
+                    raise Damaged(f"it is truncated: its end marker is missing{advice}") from None
                 raise
 
+    return tarfile.open(fileobj=cast(BinaryIO, stream), mode="r|", bufsize=1 << 16, tarinfo=StrictInfo)
+
+
+def tar_compression(head: bytes) -> str:
+    """The compression of an archive with this first block; "": none."""
+    return "" if head[_USTAR] == b"ustar" else compression_of(head)
+
+
+def tar_members(file: BinaryIO, *, needs_end_marker: bool) -> Iterator[Member]:
+    """The members of a tar archive with any compression. Raises: Damaged, tarfile.TarError, OSError."""
     head = file.read(_BLOCK)
     file.seek(0)
-    compression = "" if head[_USTAR] == b"ustar" else compression_of(head)
+    compression = tar_compression(head)
     stream = Decompressed(file, compression) if compression else file
-    with tarfile.open(fileobj=cast(BinaryIO, stream), mode="r|", bufsize=1 << 16, tarinfo=StrictInfo) as tar:
+    advice = "; if the archive is intact, set its checksum in options"
+    with open_tar(stream, needs_end_marker=needs_end_marker, advice=advice) as tar:
         while (info := tar.next()) is not None:
             yield _tar_member(tar, info)
             # the library remembers every member that it has read
@@ -83,7 +91,7 @@ def tar_members(file: BinaryIO, *, needs_end_marker: bool) -> Iterator[Member]:
         if isinstance(stream, Decompressed):
             # all members are complete, so data that somebody has appended, such as a signature, does no harm
             stream.ignore_later_streams()
-        _check_padding(cast(Readable, tar.fileobj))
+        check_padding(cast(Readable, tar.fileobj))
 
 
 def _tar_member(tar: tarfile.TarFile, info: tarfile.TarInfo) -> Member:
@@ -96,7 +104,7 @@ def _tar_member(tar: tarfile.TarFile, info: tarfile.TarInfo) -> Member:
     return Member(info.name, "special")
 
 
-def _check_padding(rest: Readable) -> None:
+def check_padding(rest: Readable) -> None:
     """Read what follows the end marker. A header that was overwritten with zeros looks like that marker."""
     for _ in range(_PADDING_MAX // _BLOCK):
         block = rest.read(_BLOCK)

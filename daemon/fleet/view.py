@@ -56,6 +56,7 @@ def eval_input(
         volumes=volumes,
         writers={row.id: found for row in volumes if (found := state.volumes.writers(row))},
         claims=state.volumes.claims(namespace, job_id),
+        bindings=state.volumes.bindings(namespace, job_id),
         csi=state.volumes.csi.view(*users) if users else None,
         quota=scopes.quota_of(namespace),
         forbidden_pools=scopes.forbidden_pools(namespace),
@@ -131,7 +132,7 @@ def _matters(alloc: Allocation) -> bool:
         return alloc.away_since_ns > 0 and not alloc.server_terminal
     if not (alloc.server_terminal and alloc.client_terminal):
         return True
-    return alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST)
+    return alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST) or alloc.awaits_volume
 
 
 def _nodes(state: State, allocs: tuple[Allocation, ...], now_ns: int, *, asked: bool) -> tuple[NodeView, ...]:

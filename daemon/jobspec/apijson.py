@@ -42,6 +42,7 @@ _NEUTRAL = {
     ("job", "ConsulNamespace"): "default",
     ("update", "Stagger"): 30 * NS_PER_S,
     ("port", "HostNetwork"): "default",
+    ("volume", "Sticky"): False,
 }
 #: blocks that count as missing when all their fields are zero.
 _MAY_BE_ZERO = {

@@ -17,10 +17,22 @@ from daemon.jobspec.schema.job_builder import comparison
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, USUAL_CAPABILITIES, DynamicVolume
+from daemon.model.volume import (
+    ACCESS_MODES,
+    ATTACHMENT_MODES,
+    MKDIR,
+    USUAL_CAPABILITIES,
+    BackupPolicy,
+    DynamicVolume,
+)
 
 _TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool", "host_path")
 _CAPABILITY = BlockDef("capability", keys(access_mode="string", attachment_mode="string"))
+_BACKUP = BlockDef(
+    "backup",
+    keys(target="string", cron="string", time_zone="string", before="string", stop_tasks="bool"),
+    (Child("keep", None),),
+)
 _VOLUME = BlockDef(
     "volume",
     keys(**dict.fromkeys((*_TEXTS, "capacity", "capacity_min", "capacity_max"), "string")),
@@ -28,6 +40,7 @@ _VOLUME = BlockDef(
         Child("capability", _CAPABILITY, many=True),
         Child("constraint", CONSTRAINT, many=True),
         Child("parameters", None),
+        Child("backup", _BACKUP),
     ),
 )
 _SUPPORT = Support(refused={("volume", "mount_options"): "write it in the volume block of the job"})
@@ -90,7 +103,17 @@ def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> Dyna
         capacity_bytes=_bytes(fields, "capacity", reader),
         parameters=reader.text_map(fields, "parameters"),
         revision=1,
+        backup=_backup(block, reader) if (block := fields.one("backup")) else None,
     )
+
+
+def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
+    # a rule reports the 0 that stands for any other text
+    keep = {
+        key: int(text) if re.fullmatch("[0-9]{1,9}", text) else 0
+        for key, text in reader.text_map(fields, "keep").items()
+    }
+    return BackupPolicy(**fields.values, keep=keep)
 
 
 def _bytes(fields: Fields, key: str, reader: Reader) -> int:

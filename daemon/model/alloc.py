@@ -17,6 +17,9 @@ from daemon.model.tasks import TaskState
 #: why an allocation is stopped that the job still wants.
 NODE_LOST = "its node is down or gone"
 
+#: the description of an allocation that a volume operation has stopped.
+STOPPED_FOR_VOLUME = "alloc was stopped for a move, restore or backup of a volume"
+
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
@@ -136,6 +139,11 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def is_lost_without_replacement(self) -> bool:
         """True when it was lost with its node, and no allocation has been placed as its replacement."""
         return self.client_status == ClientStatus.LOST and not self.next_allocation
+
+    @property
+    def awaits_volume(self) -> bool:
+        """True when it was stopped for a volume operation, and has no replacement yet."""
+        return self.desired_description == STOPPED_FOR_VOLUME and not self.next_allocation
 
     @property
     def began(self) -> bool:

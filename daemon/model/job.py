@@ -79,6 +79,14 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     access_mode: str = ""
     attachment_mode: str = ""
     mount_options: MountOptions | None = None
+    #: not in Nomad, whose JSON cannot tell it from the default: the file says `sticky = false`. Not in `newer`: older
+    #: agents behave like this anyway, and the servers store it only from OPERATIONS_SINCE on.
+    interchangeable: bool = False
+
+    @property
+    def binds(self) -> bool:
+        """Whether an allocation index must get the same dynamic volume again."""
+        return not (self.read_only or self.interchangeable)
 
     @property
     def mount_flags(self) -> tuple[str, ...]:
@@ -186,7 +194,9 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
-    newer: ClassVar[dict[str, int]] = {"services": 2, "depends_on": 3, "once": 3}
+    newer: ClassVar[dict[str, int]] = {"services": 2, "depends_on": 3, "once": 3} | dict.fromkeys(
+        ("sticky_node", "keep_anonymous_volumes"), 4
+    )
 
     name: str
     count: int = 1
@@ -196,6 +206,10 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     spreads: tuple[Spread, ...] = ()
     networks: tuple[Network, ...] = ()
     volumes: dict[str, VolumeRequest] = {}
+    #: not in Nomad: each allocation index stays on its first node.
+    sticky_node: bool = False
+    #: not in Nomad.
+    keep_anonymous_volumes: bool = False
     restart_policy: RestartPolicy = RestartPolicy()
     reschedule_policy: ReschedulePolicy | None = None
     update: UpdateStrategy | None = None
@@ -238,6 +252,11 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     def connects(self) -> tuple[tuple[str, Connect], ...]:
         """The names and `connect` blocks of its services that are in the mesh."""
         return tuple((each.name, each.connect) for each in self.services if each.connect is not None)
+
+    @property
+    def has_storage(self) -> bool:
+        """True when volumes or host paths can limit its nodes."""
+        return bool(self.volumes) or self.sticky_node or self.keep_anonymous_volumes
 
     @property
     def csi_requests(self) -> list[VolumeRequest]:

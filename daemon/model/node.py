@@ -136,8 +136,12 @@ class NodeReserved(Wire, frozen=True, kw_only=True):
 class DrainStrategy(Wire, frozen=True, kw_only=True):
     """A drain in progress. `deadline_ns` is a duration: 0 means no deadline, a negative number means at once."""
 
+    newer: ClassVar[dict[str, int]] = {"move_volumes": 4}
+
     deadline_ns: int = 0
     ignore_system_jobs: bool = False
+    #: not in Nomad.
+    move_volumes: bool = False
     started_at_ns: int = 0
     #: time at which all remaining allocations are moved, regardless of `max_parallel`; 0: never.
     force_deadline_ns: int = 0

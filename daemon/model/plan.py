@@ -15,7 +15,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeWriter
+from daemon.model.volume import Binding, DynamicVolume, VolumeClaim, VolumeWriter
 
 
 class AllocStop(Wire, frozen=True, kw_only=True):
@@ -164,6 +164,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     writers: dict[str, tuple[VolumeWriter, ...]] = {}
     #: volumes that the job's sticky groups have used.
     claims: tuple[VolumeClaim, ...] = ()
+    #: where its allocation indexes have their data.
+    bindings: tuple[Binding, ...] = ()
     #: the CSI volumes that its groups may use; None: there are none.
     csi: CSIView | None = None
     #: the quota of the job's namespace, if it limits anything in this region.

@@ -7,14 +7,19 @@ It outlives the allocation, so that the next allocation gets the same data.
 
 The record says what an operator wants, and each wish has a revision. The node carries it out and reports the outcome
 of that revision. So a crash of anybody loses nothing, and data is only removed where a record says `deleting`.
+
+A binding records on which node an allocation index has written its data. Unlike a claim, it needs no `sticky`, and it
+outlives the job.
 """
 
-from typing import ClassVar
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
-from daemon.model.job import VolumeRequest
+from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.policies import Constraint
 
 SINGLE_WRITER = "single-node-single-writer"
@@ -30,6 +35,9 @@ PENDING, UNAVAILABLE, DELETING = "pending", "unavailable", "deleting"
 VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 #: the plugin that every node has.
 MKDIR = "mkdir"
+#: the kinds of operations, and the feature level that has added them and bindings.
+MOVE, RESTORE, BACKUP = "move", "restore", "backup"
+OPERATIONS_SINCE = 4
 
 
 def plugin_attribute(plugin_id: str) -> str:
@@ -37,11 +45,69 @@ def plugin_attribute(plugin_id: str) -> str:
     return f"plugins.host_volume.{plugin_id}.version"
 
 
+class Step(StrEnum):
+    """A step of an operation."""
+
+    #: copy the files while the users run, and what has changed after they have stopped.
+    COPY = "copy"
+    SYNC = "sync"
+    RESTORE = "restore"
+    #: wait until all users have ended.
+    STOP = "stop"
+    #: open the repository, so that no task is stopped for a backup that cannot succeed.
+    CHECK = "check"
+    BACKUP = "backup"
+    OFFLINE_BACKUP = "offline-backup"
+    PRUNE = "prune"
+
+
+class VolumeOperation(Wire, frozen=True, kw_only=True):
+    """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
+
+    id: str
+    kind: str
+    #: the current step and those after it; (): it has ended.
+    steps: tuple[Step, ...] = ()
+    #: this record has performed the current step.
+    is_step_done: bool = False
+    error: str = ""
+    source_node_id: str = ""
+    target_node_id: str = ""
+    #: the key of a backup repository, and the snapshot to restore; "": the newest.
+    repository: str = ""
+    snapshot: str = ""
+    #: the jobs that were stopped for it.
+    jobs: tuple[str, ...] = ()
+    #: when the current step began, or the operation ended.
+    modify_time_ns: int = 0
+
+
+class BackupPolicy(Wire, frozen=True, kw_only=True):
+    """The `backup` block of a volume."""
+
+    target: str = ""
+    #: "": only on request.
+    cron: str = ""
+    time_zone: str = ""
+    #: {}: all snapshots are kept.
+    keep: dict[str, int] = {}
+    #: an action of a job that uses the volume.
+    before: str = ""
+    stop_tasks: bool = False
+
+    @property
+    def capabilities(self) -> list[str]:
+        """What a caller needs to set it, or to take such a backup."""
+        return ["alloc-exec"] * bool(self.before) + ["alloc-lifecycle"] * self.stop_tasks
+
+
 class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 
     #: only records with a revision have the fields after it.
-    newer: ClassVar[dict[str, int]] = {"revision": 2}
+    newer: ClassVar[dict[str, int]] = {"revision": 2} | dict.fromkeys(
+        ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"), OPERATIONS_SINCE
+    )
 
     id: str
     name: str
@@ -64,10 +130,66 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     parameters: dict[str, str] = {}
     #: what went wrong.
     state_description: str = ""
+    backup: BackupPolicy | None = None
+    #: the time of day from which the next scheduled backup is counted.
+    backup_tried_ns: int = 0
+    #: the one in progress, or else the last one.
+    operation: VolumeOperation | None = None
+    #: identifies its data on the node, if `id` does not: a volume keeps its id when it gets another directory.
+    directory: str = ""
+    #: the name of the volume that it will replace, or whose earlier data it has. No task can mount such a copy.
+    copy_of: str = ""
+    #: for the earlier data: where the volume went.
+    superseded_by: str = ""
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        return self.namespace, self.name, self.node_id
+
+    @property
+    def storage_id(self) -> str:
+        return self.directory or self.id
+
+    @property
+    def step(self) -> Step | None:
+        """The current step of its operation."""
+        return self.operation.steps[0] if self.operation is not None and self.operation.steps else None
+
+    @property
+    def step_to_perform(self) -> Step | None:
+        """The current step, if it waits for this record's node."""
+        is_ours = bool(self.copy_of) == (self.step in (Step.COPY, Step.SYNC, Step.RESTORE))
+        return (
+            self.step if is_ours and self.operation is not None and not self.operation.is_step_done else None
+        )
+
+    @property
+    def is_offline(self) -> bool:
+        """True while an operation needs the volume without users."""
+        return self.step in (Step.STOP, Step.SYNC, Step.OFFLINE_BACKUP)
+
+    @property
+    def status(self) -> str:
+        """Its state for people and for placements, which need READY."""
+        if self.copy_of and self.state != DELETING:
+            return "superseded" if self.superseded_by else "incoming"
+        return "offline" if self.is_offline else self.state
+
+    def operating(self, **changes: Any) -> "DynamicVolume":
+        """The record with these changes of its operation."""
+        assert self.operation is not None
+        return replace(self, operation=replace(self.operation, **changes))
 
     def offers(self, request: VolumeRequest) -> bool:
         """True when the volume supports the requested modes."""
         return modes(request) in self.capabilities
+
+
+def node_changes(stored: DynamicVolume, wanted: DynamicVolume) -> list[str]:
+    """The fields for which a volume needs a new revision. A file with a backup block may leave the others out."""
+    names = ("capabilities", "parameters", "requested_capacity_min_bytes", "requested_capacity_max_bytes")
+    given = (each for each in names if getattr(wanted, each) or not (stored.backup or wanted.backup))
+    return [each for each in given if getattr(stored, each) != getattr(wanted, each)]
 
 
 class VolumeOutcome(Wire, frozen=True, kw_only=True):
@@ -114,6 +236,26 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:32]}"
 
 
+class Binding(Wire, frozen=True, kw_only=True):
+    """An allocation index has data on a node: in the volume of this name or, without a name, in host paths."""
+
+    group: str
+    index: int = 0
+    volume: str = ""
+    node_id: str
+
+    def is_to(self, volume: DynamicVolume) -> bool:
+        return (self.volume, self.node_id) == (volume.name, volume.node_id)
+
+
+class JobBindings(Wire, frozen=True, kw_only=True):
+    """The bindings of one job."""
+
+    namespace: str
+    job_id: str
+    bindings: tuple[Binding, ...] = ()
+
+
 class VolumeWriter(Wire, frozen=True, kw_only=True):
     """A group that has mounted a volume read-write. `exclusive`: as the single writer."""
 
@@ -131,10 +273,36 @@ def modes(request: VolumeRequest) -> tuple[str, str]:
     return (request.access_mode or plain, request.attachment_mode or ATTACHMENT_MODES[0])
 
 
+def anonymous_name(job_id: str, group: str) -> str:
+    """The name of the volume in which a group keeps the anonymous volumes of its containers."""
+    return f"{job_id}.{group}.anonymous"
+
+
+def requests_of(job_id: str, group: TaskGroup) -> list[VolumeRequest]:
+    """The volumes that a group uses. That for anonymous volumes exists only after a container has needed it."""
+    implied = [VolumeRequest(name=anonymous_name(job_id, group.name))] if group.keep_anonymous_volumes else []
+    return [*group.volumes.values(), *implied]
+
+
 def source_of(request: VolumeRequest, index: int) -> str:
     """Name of the volume that the allocation with this number requests."""
     source = request.source or request.name
     return f"{source}[{index}]" if request.per_alloc else source
+
+
+def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -> list[Binding]:
+    """The bindings that a group must obey: its own, or else those of a removed group, which may have been renamed."""
+    requests = [each for each in requests_of(job.id, group) if each.binds]
+    found: dict[tuple[int, str], list[Binding]] = {}
+    for each in bindings:
+        is_used = (
+            any(source_of(one, each.index) == each.volume for one in requests)
+            if each.volume
+            else group.sticky_node
+        )
+        if is_used and (each.group == group.name or job.group(each.group) is None):
+            found.setdefault((each.index, each.volume), []).append(each)
+    return [min(same, key=lambda each: each.group != group.name) for same in found.values()]
 
 
 def shut_out(request: VolumeRequest, key: tuple[str, str, str], writers: tuple[VolumeWriter, ...]) -> bool:

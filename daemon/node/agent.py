@@ -53,10 +53,12 @@ from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps, ServeApi
 from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
+from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
 from daemon.node.templates.watcher import Watcher
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
+from daemon.node.volumes.site import Site
 from daemon.node.watch import Watch
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
@@ -132,6 +134,7 @@ class NodeAgent:
             traffic=self.traffic,
             exec_disabled=config.client.disable_remote_exec,
         )
+        self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
 
     @property
     def node_id(self) -> str:
@@ -234,9 +237,8 @@ class NodeAgent:
             is_wanted=self._migration.is_wanted,
         )
         self._allocations = Allocations(self.runners, self._reporter, self._collector)
-        self._volumes = VolumeManager(
-            identity, self._server, self._store, self._machine.volumes, self._allocations.user_of
-        )
+        site = Site(config, identity, self._server, self._allocations.users_of)
+        self._volumes = VolumeManager(site, self._store, self._machine.volumes)
         self._csi = CSIManager(
             identity, self._server, self._machine, self._allocations.lives, self._heartbeat.changed
         )

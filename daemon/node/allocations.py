@@ -106,10 +106,10 @@ class Allocations:
         """Whether an allocation is on this node and has not ended."""
         return alloc_id in self.runners and not self.runners[alloc_id].done.is_set()
 
-    def user_of(self, volume: DynamicVolume) -> str:
-        """The id of an allocation that has this volume and has not ended; "": none."""
-        living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
-        return next((each.alloc.id for each in living if asks_for(each.alloc, each.group, volume)), "")
+    def users_of(self, volume: DynamicVolume) -> list[AllocRunner]:
+        """The allocations that have this volume and have not ended."""
+        living = (runner for runner in self.runners.values() if not runner.done.is_set())
+        return [each for each in living if asks_for(each.placed.alloc, each.placed.group, volume)]
 
     def driver_event(self, event: DriverEvent) -> None:
         """Add a driver's message to the events of its task."""

@@ -126,7 +126,7 @@ class Placer:
         """
         job, fleet, working = self.plan.job, self.plan.fleet, self.plan.working
         found: Suited | None = None
-        if only is None and not besides and not group.volumes:
+        if only is None and not besides and not group.has_storage:
             found = suited(job, group, fleet)
             checks, mask, rows = found.checks, found.mask, found.rows
         else:
@@ -196,7 +196,7 @@ class Placer:
             placed.eligibility = [*self.location, *view.feasibility]
             is_all = placed.failed == len(decision.fresh) == decision.placements
             # writers and claims of volumes are known by the group's name, so such groups are never the same
-            if is_all and self.preemption is None and not self.plan.input.allocs and not group.volumes:
+            if is_all and self.preemption is None and not self.plan.input.allocs and not group.has_storage:
                 self._in_vain = group, placed
         return placed
 

@@ -42,6 +42,9 @@ from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.key_rotation import KeyRotation
 from daemon.server.variables.locks import Locks
+from daemon.server.volumes.controller import VolumeController
+from daemon.server.volumes.repositories import Repositories
+from daemon.server.volumes.state_backups import StateBackups
 from daemon.server.wall_time.controller import WallTimeController
 from daemon.state.changes import Changes
 
@@ -78,6 +81,9 @@ class Leader:
         self.locks = add(Locks(context))
         self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
+        repositories = Repositories(context, tokens)
+        self.volumes = add(VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet))
+        add(StateBackups(context, repositories, encrypter))
         add(DrainController(context))
         add(DeploymentController(context))
         add(DependencyController(context))

@@ -15,7 +15,7 @@ from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_ref
 from daemon.model.errors import InvalidInput
 from daemon.model.job import RESTRICTED_SINCE, Job
 from daemon.model.scopes import ALL, Namespace
-from daemon.model.volume import MKDIR, DynamicVolume
+from daemon.model.volume import MKDIR, OPERATIONS_SINCE, DynamicVolume
 from daemon.server.context import ServerContext
 from daemon.state.state import State
 
@@ -26,6 +26,16 @@ def marked(state: State, job: Job) -> Job:
     """The job with the mark by which schedulers and nodes know that its namespace is restricted."""
     space = state.scopes.namespace(job.namespace)
     is_known = space is not None and state.feature_level >= RESTRICTED_SINCE
+    if state.feature_level < OPERATIONS_SINCE:
+        # an older server would drop the field, and its state would differ
+        groups = (
+            replace(
+                group,
+                volumes={name: replace(each, interchangeable=False) for name, each in group.volumes.items()},
+            )
+            for group in job.task_groups
+        )
+        job = replace(job, task_groups=tuple(groups))
     return replace(job, restricted=space.restricted if space and is_known else None)
 
 

@@ -21,6 +21,7 @@ from daemon.api.resources import PLAIN_RESOURCES
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
+from daemon.model.backup import BackupRepository
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
@@ -40,7 +41,7 @@ from daemon.model.service import ServiceInstance
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
-from daemon.model.volume import DynamicVolume, VolumeClaim
+from daemon.model.volume import DynamicVolume, JobBindings, VolumeClaim
 from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import Patch, Row, StoredBlock
@@ -162,6 +163,7 @@ class Tables:
         #: all tables by their names in snapshots, in the order in which they are written.
         self.stored: dict[str, Stored] = {}
         self._declare_tables()
+        self._declare_work_tables()
 
     def _declare_tables(self) -> None:
         """Name, row type, key and topic of each table. Snapshots, drafts and blocking queries follow from them."""
@@ -190,13 +192,21 @@ class Tables:
         self.csi_calls: VolumeNodeTable[ControllerCall] = VolumeNodeTable()
         indexed("csi_calls", ControllerCall, self.csi_calls, "csi",
                 lambda tables, row: tables.csi_calls.put((*row.key, row.node_id), row))
+        self.backup_repositories = table("backup_repositories", BackupRepository, lambda row: row.key, "volumes", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
-        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities, self.csi_volumes]
+        self.with_secrets: list[Table[str, Any]] = [
+            self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
         for resource in PLAIN_RESOURCES:
             of(resource, resource.row)
+        # fmt: on
+
+    def _declare_work_tables(self) -> None:
+        """Jobs, nodes, and what refers to them."""
+        table, indexed = self._table, self._indexed
+        # fmt: off
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
@@ -206,7 +216,8 @@ class Tables:
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
-        self.volumes = table("volumes", DynamicVolume, lambda row: (row.namespace, row.name, row.node_id), "volumes")
+        self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
+        self.bindings = table("bindings", JobBindings, _job_key, "volumes")
         #: claims of a job's sticky groups.
         self.claims = table("claims", tuple[VolumeClaim, ...], lambda row: _job_key(row[0]), "volumes")
         self.nodes = table("nodes", Node, lambda row: row.id, "nodes", _IDS, load=Tables.put_node)

@@ -2,12 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 
 from daemon.model.alloc import Allocation
+from daemon.model.backup import BackupRepository
+from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
-from daemon.model.volume import SINGLE_WRITER, DynamicVolume, VolumeClaim, VolumeWriter, modes, source_of
+from daemon.model.volume import (
+    DELETING,
+    SINGLE_WRITER,
+    Binding,
+    DynamicVolume,
+    JobBindings,
+    VolumeClaim,
+    VolumeWriter,
+    modes,
+    requests_of,
+    source_of,
+)
 from daemon.state.csi import CSITables
+from daemon.state.table import Table
 from daemon.state.tables import Tables
 
 
@@ -27,6 +42,21 @@ class Volumes:
         """Every volume, sorted by namespace, name and node."""
         rows = self._tables.volumes.values()
         return sorted(rows, key=lambda row: (row.namespace, row.name, row.node_id))
+
+    def get(self, namespace: str, name: str, node_id: str) -> DynamicVolume | None:
+        return self._tables.volumes.get((namespace, name, node_id))
+
+    def bound_jobs(self, volume: DynamicVolume) -> list[str]:
+        """The ids of the jobs that have their data in it."""
+        rows = (row for row in self._tables.bindings.values() if row.namespace == volume.namespace)
+        return sorted(row.job_id for row in rows if any(each.is_to(volume) for each in row.bindings))
+
+    def to_drain(self, node_id: str) -> list[DynamicVolume]:
+        """The volumes that a drain moves: not registered directories, nor one of many that no job is bound to."""
+        rows = [each for each in self.all() if not each.copy_of and each.state != DELETING]
+        counts = Counter(each.key[:2] for each in rows)
+        own = (each for each in rows if each.node_id == node_id and each.plugin_id)
+        return [each for each in own if counts[each.key[:2]] == 1 or self.bound_jobs(each)]
 
     def find(self, prefix: str) -> list[DynamicVolume]:
         """The volumes whose ids begin like this."""
@@ -51,8 +81,80 @@ class Volumes:
                     if source_of(request, alloc.index) == volume.name and not is_csi:
                         yield alloc, request
 
+    def users(self, volumes: Sequence[DynamicVolume], *, leaving: bool) -> list[Allocation]:
+        """The allocations that must stop. If the volumes are `leaving` their node, colocated jobs stop whole."""
+        found = {alloc.id: alloc for volume in volumes for alloc, _ in self.uses(volume)}
+        for volume in volumes if leaving else ():
+            for alloc in self._tables.allocs.by_node(volume.node_id):
+                job = self._tables.jobs.get((alloc.namespace, alloc.job_id))
+                if (
+                    job is not None
+                    and job.colocate
+                    and not alloc.client_terminal
+                    and volume.id in {each.id for each in self.of_job(job)}
+                ):
+                    found[alloc.id] = alloc
+        return [found[alloc_id] for alloc_id in sorted(found)]
+
+    def in_operation(self, operation_id: str) -> list[DynamicVolume]:
+        """The records of an operation that has not ended."""
+        rows = self._tables.volumes.values()
+        found = (each for each in rows if each.operation and each.step and each.operation.id == operation_id)
+        return sorted(found, key=lambda each: each.key)
+
+    @property
+    def repositories(self) -> Table[str, BackupRepository]:
+        return self._tables.backup_repositories
+
+    def bindings(self, namespace: str, job_id: str) -> tuple[Binding, ...]:
+        """Where the allocation indexes of a job have their data."""
+        row = self._tables.bindings.get((namespace, job_id))
+        return row.bindings if row is not None else ()
+
+    def bound(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
+        """The bindings of a job with those of these allocations; None: they add nothing."""
+        if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
+            return None
+        before = self.bindings(*job.key)
+        found = {(each.group, each.index, each.volume): each for each in before}
+        for alloc in allocs:
+            if (group := job.group(alloc.task_group)) is None:
+                continue
+            names = [
+                volume.name
+                for request, volume in self.asked_for(job, group, alloc.node_id, alloc.index)
+                if request.binds
+            ]
+            for name in names + [""] * group.sticky_node:
+                found[group.name, alloc.index, name] = Binding(
+                    group=group.name, index=alloc.index, volume=name, node_id=alloc.node_id
+                )
+        after = tuple(found.values())
+        return (
+            JobBindings(namespace=job.namespace, job_id=job.id, bindings=after) if after != before else None
+        )
+
+    def earlier_bindings(self) -> list[JobBindings]:
+        """The bindings of the allocations that were placed before there were any. Running and newer ones win."""
+        by_job: dict[tuple[str, str], list[Allocation]] = {}
+        for node_id in {each.node_id for each in self._tables.volumes.values()}:
+            for alloc in self._tables.allocs.by_node(node_id):
+                by_job.setdefault((alloc.namespace, alloc.job_id), []).append(alloc)
+        rows = (
+            self.bound(
+                job, sorted(by_job[key], key=lambda each: (not each.terminal, each.create_index, each.id))
+            )
+            for key in sorted(by_job)
+            if (job := self._tables.jobs.get(key)) is not None
+        )
+        return list(filter(None, rows))
+
     def in_use(self, volume: DynamicVolume) -> str:
         """Why the volume may not be changed now; "" when it may."""
+        if volume.operation is not None and volume.step:
+            return (
+                f"is busy with a {volume.operation.kind}; wait for it, or end it with `encamp volume cancel`"
+            )
         jobs = sorted({alloc.job_id for alloc, _ in self.uses(volume)})
         return f"is in use; stop job {', '.join(jobs)} first" if jobs else ""
 
@@ -68,7 +170,7 @@ class Volumes:
             (request.source or request.name, request.per_alloc)
             for version in (job, *older)
             for group in version.task_groups
-            for request in group.volumes.values()
+            for request in requests_of(job.id, group)
         }
         if not names:
             return ()
@@ -98,7 +200,7 @@ class Volumes:
     ) -> Iterator[tuple[VolumeRequest, DynamicVolume]]:
         """The dynamic volumes that an allocation with that number would use there. Static ones take precedence."""
         node = self._tables.nodes.get(node_id)
-        for request in group.volumes.values():
+        for request in requests_of(job.id, group):
             name = source_of(request, index)
             if request.type == "csi" and self.csi.get((job.namespace, name)) is not None:
                 continue
@@ -113,5 +215,5 @@ class Volumes:
         for job in (latest, *old):
             if job is not None and job.version == alloc.job_version:
                 group = job.group(alloc.task_group)
-                return tuple(group.volumes.values()) if group is not None else ()
+                return tuple(requests_of(job.id, group)) if group is not None else ()
         return ()

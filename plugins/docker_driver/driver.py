@@ -157,6 +157,8 @@ class DockerDriver(Driver):
             found["driver.docker.privileged.enabled"] = "true"
         if self.settings.volumes.enabled:
             found["driver.docker.volumes.enabled"] = "true"
+        elif self.settings.volumes.allowed_paths:
+            found["driver.docker.volumes.allowed_paths"] = ",".join(self.settings.volumes.allowed_paths)
         return Fingerprint(attributes=found, description="Healthy")
 
     async def _bridge(self) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import start_error
 from plugins.docker_driver.images import Images
+from plugins.docker_driver.mounts import keep_anonymous
 from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
@@ -182,6 +183,8 @@ class Launcher:
             if self.needs_pause_container and joins_allocation(task, config):
                 await self.pause_containers.ensure(task)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
+            if task.anonymous_volumes_dir:
+                await self._keep_anonymous(name, task, body)
             container_id = await self._make(name, task, config, body)
         except BaseException:
             await self._let_go(name)
@@ -190,6 +193,18 @@ class Launcher:
             self._making.discard(name)
         await self.parent.started(container_id, body["HostConfig"])
         return container_id
+
+    async def _keep_anonymous(self, name: str, task: TaskConfig, body: dict[str, Any]) -> None:
+        image = await self.engine.call(lambda client: client.inspect_image(body["Image"]))
+        declared = (image.get("Config") or {}).get("Volumes") or ()
+        try:
+            await asyncio.to_thread(
+                keep_anonymous, task, body["HostConfig"], declared, partial(self.pins.hold, name)
+            )
+        except OSError as error:
+            raise DriverError(
+                f"the anonymous volumes cannot be prepared: {error}", recoverable=True
+            ) from error
 
     def _body(
         self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, info: dict[str, Any]

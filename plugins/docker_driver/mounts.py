@@ -2,24 +2,28 @@
 
 Theory: a relative host path starts in the task's directory. It must stay inside the allocation, even after symbolic
 links are followed, because a task may have created one. Every other host path needs the operator's `volumes { enabled =
-true }`. The three directories of each task, and the mounts that the agent has resolved from host volumes, come from the
-agent itself and are always allowed.
+true }`, or must be below its `allowed_paths`. The three directories of each task, and the mounts that the agent has
+resolved from host volumes, come from the agent itself and are always allowed.
 
-Pure except for `is_empty`, `resolve`, which follows symbolic links, and `hold`, which prevents that they are
-changed (see pins).
+Pure except for `keep_anonymous`, `is_empty`, `resolve`, which follows symbolic links, and `hold`, which prevents that
+they are changed (see pins).
 """
 
 from __future__ import annotations
 
+import json
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import PurePosixPath
 from typing import Any, Final
+from urllib.parse import quote
 
 from plugins.docker_driver.config import DockerConfig, MountBlock
 from plugins.docker_driver.permissions import refuse
 from plugins.docker_driver.settings import DockerSettings
 from plugins.driver import DriverError, TaskConfig
+from plugins.folder import Folder
 
 #: where images written for Nomad expect these directories.
 ALLOC_PATH: Final = "/alloc"
@@ -59,6 +63,12 @@ def task_mounts(
         LOCAL_PATH: f"{task.task_dir}/local",
         SECRETS_PATH: f"{task.task_dir}/secrets",
     }
+    # an image may expect its own files at one of these paths
+    wanted = [each.task_path for each in task.mounts] + [
+        each.target for each in (*config.mount, *config.mounts)
+    ]
+    for target in (*wanted, *(text.split(":")[1] for text in config.volumes if ":" in text)):
+        own.pop(os.path.normpath(target), None)
     mounts: list[dict[str, Any]] = []
     binds: list[str] = []
     if label := settings.volumes.selinuxlabel:
@@ -116,6 +126,38 @@ def _populated(source: str, target: str, read_only: bool) -> dict[str, Any]:
     }
 
 
+def keep_anonymous(task: TaskConfig, host: dict[str, Any], declared: Iterable[str], hold: Hold) -> None:
+    """Give the anonymous volumes in a `HostConfig`, and those that the image has `declared`, lasting directories.
+
+    Blocking. Raises: OSError, DriverError.
+    """
+    mounts: list[dict[str, Any]] = host["Mounts"]
+    taken = {*_targets(mounts, host.get("Binds") or []), *(host.get("Tmpfs") or ())}
+    targets = {os.path.normpath("/" + each.lstrip("/")) for each in declared}
+    mounts += [{"Type": "volume", "Source": "", "Target": each} for each in sorted(targets - taken)]
+    above, name = os.path.split(task.anonymous_volumes_dir)
+    for at, mount in enumerate(mounts):
+        options = mount.get("VolumeOptions", {})
+        if mount["Type"] == "volume" and mount.get("Source") == "" and "DriverConfig" not in options:
+            inside = anonymous_folder(
+                task.alloc_name.rpartition("[")[2].rstrip("]"), task.task, mount["Target"]
+            )
+            with Folder.at(above) as parent, parent.make(name, 0o700) as root:
+                root.reach(inside.split("/"), make=0o755).close()
+            source, fills = hold(task.anonymous_volumes_dir, inside, False), False
+            # an agent without root cannot list the directory of another user, which has been filled already
+            with suppress(PermissionError):
+                fills = is_empty(source) and not options.get("NoCopy")
+            mounts[at] = (_populated if fills else _bind)(
+                source, mount["Target"], mount.get("ReadOnly", False)
+            )
+
+
+def anonymous_folder(index: str, task: str, target: str) -> str:
+    """The path of one anonymous volume in the directory of its group."""
+    return f"{index}/{task}/{quote(os.path.normpath(target).strip('/'), safe='')}"
+
+
 def _propagation(wanted: str) -> dict[str, Any]:
     """The options for a propagation mode. Without one the engine chooses: `rprivate`, except for sources that contain
     its own directory, such as `/`, where it refuses that and uses `rslave`."""
@@ -140,9 +182,14 @@ def _host_path(
     alloc_root = PurePosixPath(resolve(str(PurePosixPath(task.task_dir).parent)))
     real = PurePosixPath(resolve(path))
     if real != alloc_root and alloc_root not in real.parents:
+        allowed = [*map(PurePosixPath, settings.volumes.allowed_paths)]
+        # a task could replace a folder inside another allowed one by a link
+        for root in (resolve(str(each)) for each in allowed if not {*each.parents} & {*allowed}):
+            if real.is_relative_to(root):
+                return hold(root, "/".join(real.relative_to(root).parts), make)
         raise refuse(
             f"{what}: host path {source!r} is outside of the allocation's directory",
-            "volumes { enabled = true }",
+            f"volumes {{ allowed_paths = {json.dumps([*settings.volumes.allowed_paths, str(real)])} }}",
         )
     inside = real.relative_to(alloc_root).parts
     if not read_only and len(inside) < 2 and inside not in (("alloc",), (task.task,)):

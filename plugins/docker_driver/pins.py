@@ -74,7 +74,7 @@ class Pins:
                         os.mkdir(last, 0o755, dir_fd=parent.fd)
                 return self._mount(container, parent, last)
         except FileNotFoundError:
-            raise DriverError(f"the source {inside!r} of a mount does not exist in the allocation") from None
+            raise DriverError(f"the source {inside!r} of a mount does not exist in {root}") from None
         except NotADirectoryError:
             raise DriverError(
                 f"the source {inside!r} of a mount leads through a symbolic link or a file"

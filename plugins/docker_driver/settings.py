@@ -6,7 +6,7 @@ containers, capabilities beyond the default set, other runtimes.
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 import msgspec
 
@@ -88,6 +88,8 @@ class VolumesSettings(_Block, frozen=True, kw_only=True):
 
     #: Allow jobs to mount host paths and named volumes.
     enabled: bool = False
+    #: Without `enabled`, allow jobs to mount only these absolute paths, and what is below them.
+    allowed_paths: tuple[Annotated[str, msgspec.Meta(pattern="^/[^,]+$")], ...] = ()
     #: The SELinux label, such as `z`, for the task's mounted directories.
     selinuxlabel: str = ""
 

@@ -71,6 +71,7 @@ ATTRIBUTES = {
         "attr.driver.docker.rootless": "Whether it runs without root; only podman reports this.",
         "attr.driver.docker.privileged.enabled": "`true` if the agent allows privileged containers.",
         "attr.driver.docker.volumes.enabled": "`true` if the agent allows mounts of host paths.",
+        "attr.driver.docker.volumes.allowed_paths": "Otherwise, the host paths that it allows, separated by commas.",
         "attr.driver.exec.runtime": "The OCI runtime of exec tasks.",
         "attr.driver.java.version": "The version of the JVM.",
         "attr.driver.java.runtime": "Its runtime, as `java -version` prints it.",

@@ -36,7 +36,6 @@ USED_ELSEWHERE = {
         "gossip/shell/member.py:join_state",
         "gossip/memory/links.py:heal",
     ],
-    "the recipe for a new kind of object": ["daemon/cli/registry.py:plain_commands"],
     "tests of an invariant that nothing else shows": [
         "gossip/wire/stream.py:buffered_bytes",
         "daemon/state/state.py:versions_in_use",

@@ -18,6 +18,7 @@ from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.port import HardState
 from daemon.model.errors import Unavailable
+from daemon.model.volume import plugin_attribute
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import DiskUse
 from daemon.node.store import NodeStore, _Write
@@ -123,16 +124,16 @@ class SimVolumes:
         self.made = set()
 
     async def find(self):
-        return {"mkdir": "1"}
+        return {plugin_attribute("mkdir"): "1"}
 
     async def create(self, volume):
-        self.made.add(volume.id)
+        self.made.add(volume.storage_id)
         await asyncio.sleep(0.5)
-        return f"/{volume.id}", 0
+        return f"/{volume.storage_id}", 0
 
     async def delete(self, volume):
         await asyncio.sleep(0.5)
-        self.made.discard(volume.id)
+        self.made.discard(volume.storage_id)
 
 
 #: the data of each allocation has so many pages.

@@ -232,7 +232,7 @@ class SimNode:
         )
         async with starting(client, self.identity):
             await agent.start()
-        dispatcher.add(agent.endpoints)
+        dispatcher.add(agent.endpoints, agent.volume_endpoints)
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:

@@ -61,10 +61,11 @@ def strangers(servers):
 def _of_volumes(state, nodes):
     """Each volume is ready and exists on its node, and nodes have no others."""
     rows = state.volumes.all()
-    listed = {(each.node_id, each.id) for each in rows}
+    listed = {(each.node_id, each.storage_id) for each in rows}
     made = {(node.identity.node_id, id_) for node in nodes for id_ in node.volumes.made}
     return [
         *(f"volume {each.name} is {each.state}" for each in rows if each.state != "ready"),
+        *(f"volume {each.name} is at the step {each.step}" for each in rows if each.step),
         *(f"volume {id_} is only listed, or only on its node" for _, id_ in sorted(listed ^ made)),
     ]
 

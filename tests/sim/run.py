@@ -17,6 +17,7 @@ from tests.sim.checkers import Checkers
 from tests.sim.faults import Chaos, Faults
 from tests.sim.fence import fence
 from tests.sim.loop import Stuck
+from tests.sim.moves import without_files
 from tests.sim.multiregion import unfinished
 from tests.sim.nodes import SimNode
 from tests.sim.plan import Plan
@@ -47,7 +48,7 @@ def run_seed(seed, plan=None, *, story=False, bug=""):
     """Run one seed to its end; `bug`: with one of tests.sim.bugs."""
     world = World(seed, story=story)
     cluster = Cluster(world, plan or Plan())
-    with world.checkers.watching(), switched_on(bug), simulating(world):
+    with world.checkers.watching(), switched_on(bug), without_files(), simulating(world):
         cluster.live()
     return Report(
         seed=seed,

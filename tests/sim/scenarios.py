@@ -23,6 +23,7 @@ from tests.sim.csi import csi_volumes
 from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
+from tests.sim.moves import moving_volumes
 from tests.sim.multiregion import multiregion
 from tests.sim.quotas import quotas
 from tests.sim.restarts import late_returns, slow_restarts
@@ -353,6 +354,7 @@ SCENARIOS = {
         multiregion,
         quotas,
         csi_volumes,
+        moving_volumes,
         tokens,
         slow_restarts,
         late_returns,

@@ -90,7 +90,16 @@ class Network:
     def narrow(self, address: str, kbit: int) -> None:
         """No more than this passes to a machine in a second, and as much from it."""
         self._is_shaped = True
-        shape = ("root", "tbf", "rate", f"{kbit}kbit", "burst", "16kb", "latency", "400ms")
+        shape = (
+            "root",
+            "tbf",
+            "rate",
+            f"{kbit}kbit",
+            "burst",
+            f"{max(16, kbit // 2000)}kb",
+            "latency",
+            "400ms",
+        )
         _run(*self.at(address), "tc", "qdisc", "replace", "dev", "eth0", *shape)
         _run(*_at(self._switch), "tc", "qdisc", "replace", "dev", self._port(address), *shape)
 

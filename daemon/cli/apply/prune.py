@@ -23,6 +23,8 @@ from daemon.model.errors import Conflict
 from daemon.model.rollout import Phase
 from daemon.model.variable import JOBS
 
+_NEVER = {"backup-target": "backups cannot be restored without it; `encamp backup-target delete` removes it"}
+
 
 @dataclass
 class LeftOver:
@@ -60,7 +62,7 @@ class LeftOver:
         others = Others(self.session, self.record)
         why = others.declaring(folder)
         for key, index in own.items():
-            if reason := why(key) or self._change_since_plan(key):
+            if reason := _NEVER.get(key.kind) or why(key) or self._change_since_plan(key):
                 self.kept[key] = reason
             else:
                 self.removable.append(key)

@@ -27,7 +27,7 @@ from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
+from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, node_changes
 
 if TYPE_CHECKING:
     from daemon.compose.storage import Needs
@@ -231,8 +231,7 @@ class HostVolume(Resource):
         found = self._own(session)
         if found is None:
             return Difference(CREATE)
-        names = ("capabilities", "parameters", "requested_capacity_min_bytes", "requested_capacity_max_bytes")
-        return _changed(found, self.spec, () if self.beside else names)
+        return _changed(found, self.spec, () if self.beside else (*node_changes(found, self.spec), "backup"))
 
     def write(self, session: Session) -> int:
         """Wait until it is ready."""

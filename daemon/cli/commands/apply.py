@@ -29,7 +29,9 @@ DRIFT = 2
 
 @command(
     "apply",
-    example="encamp apply cluster/\nencamp apply -check cluster/\nencamp apply -watch -prune https://git.example/ops.git",
+    example=(
+        "encamp apply cluster/\nencamp apply -check cluster/\nencamp apply -watch -prune https://git.example/ops.git"
+    ),
 )
 @click.argument("source", metavar="DIR|URL")
 @option("-yes", is_flag=True, help="Do not ask before applying the plan.")
@@ -75,7 +77,9 @@ DRIFT = 2
     metavar="TIME",
     help="With -watch: time between two polls. Default: 30s.",
 )
-@option("-with-policies", is_flag=True, help="With -watch: also apply ACL policies and quotas.")
+@option(
+    "-with-policies", is_flag=True, help="With -watch: also apply ACL policies, quotas and backup targets."
+)
 @click.pass_context
 def apply(
     ctx: click.Context,

@@ -48,6 +48,9 @@ DEADLINE_S = 3600.0
     help="Wait without a time limit until all allocations have migrated or ended.",
 )
 @option("-ignore-system", is_flag=True, help="Do not stop system jobs.")
+@option(
+    "-move-volumes", is_flag=True, help="Also move the dynamic host volumes, by default without a deadline."
+)
 @option("-keep-ineligible", "keep", is_flag=True, help="With -disable: keep the node ineligible.")
 @option("-m", "message", default="", metavar="TEXT", help="Reason for the drain. `node status` shows it.")
 @option(
@@ -72,6 +75,7 @@ def drain(
     force: bool,
     no_deadline: bool,
     ignore_system: bool,
+    move_volumes: bool,
     keep: bool,
     message: str,
     meta: tuple[str, ...],
@@ -91,8 +95,10 @@ def drain(
         raise InvalidInput("specify one of -enable, -disable and -monitor")
     if sum((deadline_s is not None, force, no_deadline)) > 1:
         raise InvalidInput("-deadline, -force and -no-deadline are mutually exclusive")
-    if not enable and (deadline_s is not None or force or no_deadline or ignore_system):
-        raise InvalidInput("-deadline, -force, -no-deadline and -ignore-system require -enable")
+    if not enable and (deadline_s is not None or force or no_deadline or ignore_system or move_volumes):
+        raise InvalidInput(
+            "-deadline, -force, -no-deadline, -move-volumes and -ignore-system require -enable"
+        )
     if keep and not disable:
         raise InvalidInput("-keep-ineligible requires -disable; after a drain a node is ineligible anyway")
     notes = meta_of(meta) | ({"message": message} if message else {})
@@ -106,12 +112,15 @@ def drain(
         return drain_follow.follow(session, found, verbose=verbose)
     spec = None
     if enable:
+        no_deadline |= move_volumes and deadline_s is None
         length = -1.0 if force else 0.0 if no_deadline else DEADLINE_S if deadline_s is None else deadline_s
         if length == 0 and not no_deadline:
             raise InvalidInput(
                 "the deadline must be greater than 0: use -no-deadline, or -force to migrate everything now"
             )
-        spec = DrainSpec(deadline_ns=int(length * NS_PER_S), ignore_system_jobs=ignore_system)
+        spec = DrainSpec(
+            deadline_ns=int(length * NS_PER_S), ignore_system_jobs=ignore_system, move_volumes=move_volumes
+        )
     answer = session.call(
         NODE_DRAIN, node_id=found.id, drain_spec=spec, mark_eligible=disable and not keep, meta=notes
     )

@@ -1,10 +1,11 @@
-"""`encamp operator snapshot save|restore|inspect`."""
+"""`encamp operator snapshot save|restore|inspect|fetch`."""
 
 from __future__ import annotations
 
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -71,6 +72,63 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
     console.lines(pairs([*shown, ("Size", size(facts["Size"]))]))
     rows = [[each["Name"], str(each["Rows"]), size(each["Size"])] for each in facts["Tables"]]
     console.section("Tables", table(["Name", "Rows", "Size"], rows))
+
+
+@command(
+    "fetch",
+    example="encamp operator snapshot fetch -cluster-key cluster.key /mnt/backups a.snap",
+)
+@click.argument("repository")
+@click.argument("file", type=_FILE)
+@option("-cluster-key", "key_path", required=True, type=_FILE, help="The key file of the servers.")
+@option("-snapshot", default="latest", metavar="ID", help="The snapshot to download. Default: the newest.")
+@click.pass_context
+def fetch(ctx: click.Context, repository: str, file: Path, key_path: Path, snapshot: str) -> None:
+    """Download the state that the servers have stored in the backup target at REPOSITORY. Needs restic, but no agent.
+
+    restic reads the storage's credentials from the environment. For another region than `global`, use -region.
+    """
+    import asyncio
+    import os
+    import tempfile
+
+    from daemon.cli.console import Console
+    from daemon.cli.framework import settings_of
+    from daemon.consensus.snapshot_file import read_pieces
+    from daemon.model.backup import RepositoryAccess, location_of, state_folder
+    from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
+    from daemon.rpc.cluster_key import derive
+    from daemon.rpc.keys import read_keys
+
+    settings, keys = settings_of(ctx), read_keys(key_path).cluster
+    location = location_of(repository, state_folder(settings.region or "global"))
+    environment = {
+        key: value
+        for key, value in os.environ.items()
+        if not key.startswith(("RESTIC_PASSWORD", "RESTIC_REPOSITORY"))
+    }
+    for key in derive(keys).wrapping if keys else ():
+        restic = Restic(
+            RepositoryAccess(location=location, password=state_password(key), environment=environment)
+        )
+        with suppress(WrongPassword), tempfile.TemporaryFile(dir=file.parent) as data:
+            listed = asyncio.run(restic.snapshots())
+            asyncio.run(restic.dump(snapshot, STATE_FILE, data))
+            data.seek(0)
+            with FileWriter(file) as writer:
+                for piece in read_pieces(data, location):
+                    writer.add(piece)
+                writer.finish()
+            rows = table(("Snapshot", "Time"), [(id_, iso(time_ns)) for id_, time_ns in listed.items()])
+            said = (
+                f"Wrote the state of {iso(_checked(file).header.day_ns)}. Continue with `encamp operator snapshot "
+                f"restore {file}`."
+            )
+            Console(settings.color).lines([*rows, "", said])
+            return
+    raise InvalidInput(
+        f"no cluster key in {key_path} opens {location}; use the key file that the servers had last"
+    )
 
 
 def _pieces(file: Path) -> Iterator[bytes]:

@@ -73,7 +73,7 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     if wanted is None:
         raise InvalidInput(f"{name} is not a valid volume specification:\n\n{render(found)}")
     for each in found:
-        session.console.note(each.summary)
+        session.console.warn(each.summary)
     if not isinstance(wanted, DynamicVolume):
         if volume_id:
             raise InvalidInput("-id is only for host volumes; a CSI volume has the id in its file")
@@ -92,8 +92,8 @@ def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> 
         rows = (each for page in session.pages(VOLUME_LIST, namespace=namespace) for each in page.volumes)
         if other := next((each for each in rows if each.name == new.name and each.id != new.id), None):
             session.console.warn(
-                f'node {short(other.node_id)} has another volume "{new.name}", and no data is copied from it. A job '
-                f"may start on either; `encamp volume delete {short(new.id)}` removes the new one"
+                f'node {short(other.node_id)} has another volume "{new.name}", and no data is copied from it. '
+                f"`encamp volume delete {short(new.id)}` removes the new one, and -id changes an existing volume"
             )
 
 
@@ -109,6 +109,10 @@ def put_host_volume(
     if volume.state == READY:
         place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
         session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is ready on {place}.'])
+        if volume.backup and (
+            why := session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
+        ):
+            session.console.warn(f'volume "{volume.name}": {clean(why)}')
         return
     if is_new:
         # a record of what was never made would keep the name from the next try
@@ -203,7 +207,12 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
         csi.show(session, of_plugin, verbose=verbose, as_json=as_json)
         return
     found = session.call(VOLUME_GET, id=volume)
-    whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
+    whole = {
+        **view.plain(found.volume),
+        "Allocations": found.allocations,
+        "Claims": found.claims,
+        "Repository": found.repository,
+    }
     session.show(whole, view.whole(found, time.time_ns(), verbose=verbose), as_json=as_json)
 
 

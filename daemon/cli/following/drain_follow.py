@@ -14,6 +14,7 @@ from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_GET
 from daemon.cli.following.drain_watch import DrainWatch
 from daemon.cli.following.follow import Follower
+from daemon.cli.following.volume_follow import DrainMoves
 from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
 from daemon.cli.text import short, span
@@ -31,9 +32,11 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
     follower = Follower(session, "*", verbose=verbose)
     watch = DrainWatch(verbose=verbose)
     ended_s: float | None = None
+    moves = DrainMoves(session, node.id)
     while True:
         found = follower.changed(NODE_GET, id=node.id).node
         follower.say(watch.step(found, _allocs(session, node.id), time.time_ns()))
+        follower.say([Line(each, info=True) for each in moves.news(found)])
         if not watch.drained:
             continue
         id_ = short(node.id, verbose)

@@ -85,7 +85,13 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
     wanted = wanted_volume(sent, exchange.warnings, register=register)
     is_new, namespace = not wanted.id, wanted.namespace or exchange.query.get("namespace") or "default"
     wanted = replace(wanted, id=wanted.id or str(uuid.uuid4()), namespace=namespace)
-    await exchange.ask(api.VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
+    await exchange.ask(
+        api.VOLUME_PUT,
+        volume=wanted,
+        is_new=is_new,
+        keeps_backup="backup" not in map(str.lower, sent),
+        namespace=namespace,
+    )
     found = await _outcome(exchange, namespace, wanted.id)
     if found.state_description:
         if is_new:

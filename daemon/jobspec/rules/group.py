@@ -18,10 +18,11 @@ from daemon.jobspec.rules.preferences import check_affinities, check_spreads
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
+from daemon.jobspec.rules.volumes import VOLUME_NAME
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS, anonymous_name
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
 ALIAS = re.compile(r"(?=.{1,253}\Z)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
@@ -56,6 +57,20 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
 
 
 def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
+    if group.keep_anonymous_volumes:
+        report.need(
+            "." not in job.id and bool(VOLUME_NAME.fullmatch(anonymous_name(job.id, group.name))),
+            "keep_anonymous_volumes",
+            "the names of the job and the group do not form a valid volume name",
+            "use letters, digits, - and _, and at most 117 characters in all",
+        )
+        is_parent = job.periodic or job.parameterized_job
+        report.need(
+            not is_parent,
+            "keep_anonymous_volumes",
+            "each launch would leave a volume behind",
+            "use a volume block",
+        )
     for name, volume in group.volumes.items():
         inner = report.below(step("volume", name))
         inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume must be "host" or "csi"')

@@ -8,11 +8,11 @@ import re
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Problem, Report
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, BackupPolicy, DynamicVolume
 
 #: plugins make paths of these two.
-_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}(\[[0-9]{1,9}\])?")
+VOLUME_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}(\[[0-9]{1,9}\])?")
 _NUMBER = (re.compile(r"[0-9]{1,9}"), "a number")
 _MKDIR_PARAMETERS = {
     "mode": (re.compile(r"0?[0-7]{3,4}"), 'octal, such as "0750"'),
@@ -25,10 +25,10 @@ def check_volume(volume: DynamicVolume) -> list[Problem]:
     """All errors and warnings."""
     report = Report()
     message = f'"{volume.id}" is not a full volume id'
-    report.need(bool(_ID.fullmatch(volume.id)), "id", message, "leave it out for a new volume")
+    report.need(bool(VOLUME_ID.fullmatch(volume.id)), "id", message, "leave it out for a new volume")
     message = f'"{volume.name}" is not a valid volume name' if volume.name else "a volume needs a name"
     report.need(
-        bool(_NAME.fullmatch(volume.name)),
+        bool(VOLUME_NAME.fullmatch(volume.name)),
         "name",
         message,
         "letters, digits, - _ and ., optionally followed by [NUMBER]",
@@ -46,6 +46,8 @@ def check_volume(volume: DynamicVolume) -> list[Problem]:
             f"{each.operand} applies only to allocations; a node never gets two volumes of the same name"
         )
         report.need(not each.operand.startswith("distinct_"), f"constraint[{at}]", message)
+    if volume.backup is not None:
+        _check_backup(volume.backup, report.below("backup"))
     if volume.plugin_id:
         _check_created(volume, report)
     else:
@@ -81,3 +83,30 @@ def _check_created(volume: DynamicVolume, report: Report) -> None:
             report.error(
                 "parameters", f'mkdir has no parameter "{key}"', f"it has {', '.join(_MKDIR_PARAMETERS)}"
             )
+
+
+def _check_backup(policy: BackupPolicy, report: Report) -> None:
+    from daemon.jobspec import cron
+    from daemon.model.backup import KEEP_KEYS
+
+    report.need(
+        bool(policy.target), "target", "a backup needs a target", "`encamp backup-target list` lists them"
+    )
+    if policy.cron and (problem := cron.spec_problem(policy.cron)):
+        report.error("cron", problem)
+    elif (
+        doubt := cron.spec_doubt(policy.cron)
+        if policy.cron
+        else "without cron, only `encamp volume backup` takes backups"
+    ):
+        report.warn("cron", doubt)
+    if problem := cron.zone_problem(policy.time_zone):
+        report.error("time_zone", problem)
+    for key, count in policy.keep.items():
+        report.need(key in KEEP_KEYS, "keep", f'keep has no key "{key}"', f"it has {', '.join(KEEP_KEYS)}")
+        report.need(0 < count < 10**6, "keep", f"keep.{key} must be a number of snapshots from 1 to 999999")
+    if not (policy.before or policy.stop_tasks):
+        report.warn(
+            "target",
+            "files that are copied while a database writes may be unusable; set `before` or `stop_tasks`",
+        )

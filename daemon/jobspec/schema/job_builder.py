@@ -162,7 +162,8 @@ class _JobBuilder(Builder):
         return DisconnectStrategy(**given) if given or block is not None else None
 
     def volume(self, definition: BlockDef, fields: Fields) -> Any:
-        volume, options = self.plain(definition, fields), fields.one("mount_options")
+        is_free = fields.values.get("sticky") is False or fields.values.get("interchangeable", False)
+        volume, options = self.plain(definition, fields, interchangeable=is_free), fields.one("mount_options")
         if options is None or volume.type == "csi" or not volume.mount_options.fs_type:
             return volume
         place = self.reader.places[(*options.path, "fs_type")]

@@ -107,6 +107,7 @@ class Start:
     devices: Reservation = field(default_factory=Reservation)
     #: dynamic host volumes by name.
     volumes: dict[str, HostVolume] = field(default_factory=dict)
+    anonymous_volumes_dir: str = ""
     #: the paths of CSI volumes by id.
     csi_volumes: dict[str, str] = field(default_factory=dict)
     #: what a CSI plugin needs besides.
@@ -185,6 +186,7 @@ def build(
         alloc_dir=str(layout.shared),
         task_dir=str(layout.task(name)),
         mounts=mounts,
+        anonymous_volumes_dir=start.anonymous_volumes_dir,
         devices=devices,
         logs=_logs(task, layout),
     )

@@ -9,18 +9,23 @@ import asyncio
 import json
 import logging
 import os
+import shutil
 import signal
 import tempfile
+import uuid
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 from typing import IO, Annotated
 
 import msgspec
 
 from daemon.aio.threads import in_thread
-from daemon.model.volume import MKDIR, PENDING, DynamicVolume
+from daemon.model.backup import RESTIC_ATTRIBUTE
+from daemon.model.volume import MKDIR, PENDING, DynamicVolume, plugin_attribute
 from daemon.node.config import NodeConfig
 from daemon.node.disk.prepare import remove_tree
+from plugins import mounts
 from plugins.folder import Folder
 
 log = logging.getLogger("encamp.volumes")
@@ -56,7 +61,7 @@ class VolumePlugins:
         self._running = asyncio.Semaphore(_AT_ONCE)
 
     async def find(self) -> dict[str, str]:
-        """The versions of the plugins that work, by name."""
+        """The node's attributes: the versions of the plugins that work, and whether it has restic."""
         found = {MKDIR: self._version}
         for path in sorted(self._plugin_dir.glob("*")) if os.path.isdir(self._plugin_dir) else ():
             if path.name != MKDIR and os.path.isfile(path) and os.access(path, os.X_OK):
@@ -64,10 +69,46 @@ class VolumePlugins:
                     found[path.name] = (await self._run(path.name, "fingerprint", {}, _FINGERPRINT_S)).version
                 except (VolumeProblem, OSError) as error:
                     log.warning("%s is not used for volumes: %s", path, error)
-        return found
+        restic = {RESTIC_ATTRIBUTE: "true"} if shutil.which("restic") else {}
+        return {plugin_attribute(name): version for name, version in found.items()} | restic
 
     async def create(self, volume: DynamicVolume) -> tuple[str, int]:
         """Make what is missing of a volume. Returns its path and capacity. Raises: VolumeProblem, OSError."""
+        from daemon.node.volumes import files
+
+        await in_thread(self._check_superseded, volume)
+        path, capacity = await self._create(volume)
+        await in_thread(files.settle_import, path)
+        if volume.copy_of and not (volume.host_path or volume.superseded_by):
+            with Folder.at(path) as root:
+                if not await in_thread(files.is_empty, root):
+                    raise VolumeProblem(f"plugin {volume.plugin_id} returned {path}, which is not empty")
+        return path, capacity
+
+    def _mark(self, storage_id: str) -> Path:
+        return self._volumes_dir / f"{storage_id}.superseded"
+
+    def _check_superseded(self, volume: DynamicVolume) -> None:
+        """The mark is on the node's disk, because a restored state may take the old data for the current."""
+        mark = self._mark(volume.storage_id)
+        if volume.superseded_by and not mark.exists():
+            self._make_root()
+            with Folder.at(mark.parent) as folder:
+                folder.write(mark.name, volume.superseded_by.encode(), 0o600)
+                mounts.sync(folder)
+        elif not volume.superseded_by and mark.exists():
+            raise VolumeProblem(
+                f"its data is outdated: it was replaced by {mark.read_text()}, which the cluster's restored state "
+                "does not know; see `encamp help backups`"
+            )
+
+    def anonymous_path(self, seed: str) -> str:
+        """The directory for a volume that may never be created. Blocking. Raises: OSError."""
+        self._make_root()
+        ids = (str(uuid.uuid5(uuid.NAMESPACE_OID, f"{seed} {number}")) for number in count())
+        return str(self._volumes_dir.resolve() / next(each for each in ids if not self._mark(each).exists()))
+
+    async def _create(self, volume: DynamicVolume) -> tuple[str, int]:
         if not volume.plugin_id:
             await asyncio.to_thread(self._check_registered, volume.host_path)
             return volume.host_path, volume.capacity_bytes
@@ -110,7 +151,7 @@ class VolumePlugins:
         """Where mkdir has made it, or makes it."""
         return (
             Path(volume.host_path).parent if volume.host_path else self._volumes_dir.resolve()
-        ) / volume.id
+        ) / volume.storage_id
 
     def _mkdir(self, volume: DynamicVolume) -> str:
         path = self._path(volume)
@@ -137,8 +178,8 @@ class VolumePlugins:
             "VOLUMES_DIR": str(self._volumes_dir),
             "PLUGIN_DIR": str(self._plugin_dir),
             "NAMESPACE": volume.namespace,
-            "VOLUME_NAME": volume.name,
-            "VOLUME_ID": volume.id,
+            "VOLUME_NAME": volume.copy_of or volume.name,
+            "VOLUME_ID": volume.storage_id,
             "NODE_ID": volume.node_id,
             "NODE_POOL": volume.node_pool,
             "CAPACITY_MIN_BYTES": str(volume.requested_capacity_min_bytes),
@@ -172,9 +213,9 @@ class VolumePlugins:
                 return _answer(name, operation, code, _end(out, _ANSWER_BYTES_MAX), _end(errors, _ERROR_MAX))
 
 
-def _end(file: IO[bytes], count: int) -> str:
-    file.seek(max(0, file.seek(0, os.SEEK_END) - count))
-    return file.read(count).decode(errors="replace").strip()
+def _end(file: IO[bytes], length: int) -> str:
+    file.seek(max(0, file.seek(0, os.SEEK_END) - length))
+    return file.read(length).decode(errors="replace").strip()
 
 
 def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _Said:

@@ -63,8 +63,13 @@ class Shortfall:
             return None
         fewest = rows[self.failing[rows] == self.failing[rows].min()]
         row = int(fewest[np.argmin(self._shortage(fewest))])
-        lacks = tuple(self._lack(check, row) for check in self.checks if not check.mask[row])
-        return NearestMiss(node_id=self.fleet.ids[row], node_name=self.fleet.names[row], lacks=lacks)
+        return NearestMiss(
+            node_id=self.fleet.ids[row], node_name=self.fleet.names[row], lacks=self.lacks(row)
+        )
+
+    def lacks(self, row: int) -> tuple[str, ...]:
+        """Why one node cannot take the group."""
+        return tuple(self._lack(check, row) for check in self.checks if not check.mask[row])
 
     def suggestions(self) -> tuple[str, ...]:
         """One sentence for each single change that would make one more fit, the most helpful change first."""
@@ -81,7 +86,7 @@ class Shortfall:
             for part in parts:
                 if count := int(np.count_nonzero(part)):
                     # advice that leaves data behind comes last
-                    rank = 0 if check.kind == "volume_elsewhere" else -count
+                    rank = 0 if check.kind in ("volume_elsewhere", "binding") else -count
                     found.append((rank, position, self._change(check, part, count)))
         found.sort()
         return tuple(text for _, _, text in found[:_MOST])
@@ -117,7 +122,7 @@ class Shortfall:
             return f"its driver {check.subject} is unhealthy"
         if kind == "version":
             return f"its agent is too old to support {check.subject}"
-        if kind in ("csi", "colocate"):
+        if kind in ("csi", "colocate", "binding"):
             return check.reason
         if kind == "volume":
             return f'it offers no host volume "{check.subject}"'
@@ -215,6 +220,7 @@ class Shortfall:
 
 
 _VOLUME_LACKS = {
+    "volume_offline": 'its host volume "{subject}" is offline for a move, restore or backup',
     "volume_elsewhere": "the data is in the host volume {subject}",
     "volume_sticky": 'its host volume "{subject}" is static: sticky needs a dynamic volume',
     "volume_state": 'its host volume "{subject}" is not ready',
@@ -227,6 +233,8 @@ _VOLUME_LACKS = {
 _SIMPLE = {
     "csi": "{subject}",
     "colocate": "{subject}",
+    "binding": "{subject}",
+    "volume_offline": "wait for the operation that `encamp volume status {subject}` shows",
     "volume_sticky": 'drop sticky: host volume "{subject}" on {name} is static',
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
     "volume_mode": 'request host volume "{subject}" in a mode that it offers on {name}',
@@ -237,7 +245,7 @@ _SIMPLE = {
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
     "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
     "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',
-    "volume_elsewhere": "create an empty volume on {name}, but only to start without the data of {subject}",
+    "volume_elsewhere": "bring the volume {subject} to {name} with `encamp volume move` or `encamp volume restore`",
     "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
     "cores": "request fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
     "free_cores": "free {subject} cores on {name}, or add a node",

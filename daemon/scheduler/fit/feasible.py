@@ -13,6 +13,7 @@ from functools import partial, reduce
 from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
+from msgspec.structs import replace
 
 from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
@@ -162,6 +163,9 @@ def level_needed(job: Job, group: TaskGroup) -> Newer:
     csi = Newer(3, "CSI volumes") if group.volumes and group.csi_requests else OLDEST
     expands = group.services and any(connect.expands_addresses for _, connect in group.connects)
     mesh = Newer(4, "${...} in an address of a sidecar") if expands else OLDEST
+    if group.sticky_node or group.keep_anonymous_volumes:
+        # a key that protects data must not make the group leave an older node that has its data
+        group = replace(group, sticky_node=False, keep_anonymous_volumes=False)
     return max(newest(group), newest(job, besides="task_groups"), csi, mesh)
 
 

@@ -1,8 +1,8 @@
 """Host volumes that a group asks for: which nodes have them, and which claims must be met. Pure.
 
 Theory: a static volume is a column of the fleet. A dynamic volume is a record with a node, and comes with the input. If
-a node has both under one name, the static one is used. What applies to the whole group is an ordinary check. Two things
-can differ per allocation: the number in the source of a `per_alloc` volume, and the claims that are still unmet. They
+a node has both under one name, the static one is used. What applies to the whole group is an ordinary check. Three
+things can differ per allocation: the number in the source of a `per_alloc` volume, unmet claims, and bindings. They
 are checked for one allocation at a time. So is a request of the type `csi`, which gets a CSI volume (csi.py) if one
 has its name, and else a host volume.
 """
@@ -21,7 +21,18 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.plan import EvalInput
-from daemon.model.volume import READY, SINGLE_WRITER, DynamicVolume, VolumeClaim, modes, shut_out, source_of
+from daemon.model.volume import (
+    READY,
+    SINGLE_WRITER,
+    Binding,
+    DynamicVolume,
+    VolumeClaim,
+    anonymous_name,
+    bindings_in_force,
+    modes,
+    shut_out,
+    source_of,
+)
 from daemon.scheduler.fit.csi import CSIVolumes
 from daemon.scheduler.fit.distinct import DistinctHosts
 from daemon.scheduler.fit.feasible import Check, holding, present
@@ -43,10 +54,41 @@ class GroupVolumes:
         live = {alloc.id for alloc in input_.allocs if not alloc.terminal}
         self._claims = list(input_.claims)
         self._unmet = [claim for claim in self._claims if claim.alloc_id not in live]
+        self._bindings = input_.bindings
+        self._bound: dict[str, dict[int, list[Binding]]] = {}
 
     def by_one(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
+        if self._bindings and self._bound_indexes(group) and not self._of_whole(group):
+            return True
         return any(each.per_alloc or each.sticky or each.type == "csi" for each in group.volumes.values())
+
+    def _bound_indexes(self, group: TaskGroup) -> dict[int, list[Binding]]:
+        """By allocation index, the bindings that exclude more nodes than the group's other checks do."""
+        if group.name not in self._bound:
+            found = self._bound[group.name] = {}
+            for each in bindings_in_force(self.job, group, self._bindings):
+                is_required = each.volume not in ("", anonymous_name(self.job.id, group.name))
+                is_only = len(self._named.get(each.volume, ())) == 1 and not self._static(each.volume).any()
+                if each.index < group.count and not (is_required and is_only):
+                    found.setdefault(each.index, []).append(each)
+        return self._bound[group.name]
+
+    def _of_whole(self, group: TaskGroup) -> list[Binding]:
+        """The bindings that apply to all allocations of the group."""
+        is_one = self._bindings and (self.job.colocate or group.count == 1)
+        found = (each for same in self._bound_indexes(group).values() for each in same) if is_one else ()
+        return list({(each.volume, each.node_id): each for each in found}.values())
+
+    def _at(self, binding: Binding) -> Check:
+        mask, row = np.zeros(self.fleet.length, dtype=np.bool_), self.fleet.row_of.get(binding.node_id, -1)
+        if row >= 0:
+            mask[row] = True
+        node = f'node "{self.fleet.names[row]}"' if row >= 0 else "a node that is gone"
+        data = f'the volume "{binding.volume}"' if binding.volume else "host paths"
+        words = f"{self.job.id} {binding.volume}" if binding.volume else f"-host-paths {self.job.id}"
+        remedy = f"`encamp volume release {words}`, but only to start without the data on {node}"
+        return Check("binding", f"its data is in {data} on {node}", mask, remedy)
 
     def single_writer(self, group: TaskGroup) -> list[DistinctHosts]:
         """A group that wants to be the only writer of a dynamic volume has one allocation on a node at most."""
@@ -58,7 +100,9 @@ class GroupVolumes:
 
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""
-        found: list[Check] = []
+        found = [*map(self._at, self._of_whole(group))]
+        if group.keep_anonymous_volumes:
+            found += self._unready(anonymous_name(self.job.id, group.name))
         is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         for request in group.volumes.values():
             if request.type == "csi":
@@ -73,7 +117,7 @@ class GroupVolumes:
 
     def own(self, group: TaskGroup, index: int, previous: Allocation | None) -> list[Check]:
         """The additional checks for the allocation with that number, which replaces `previous`."""
-        found: list[Check] = []
+        found = [*map(self._at, () if self._of_whole(group) else self._bound_indexes(group).get(index, ()))]
         for request in group.volumes.values():
             source = source_of(request, index)
             if request.type == "csi":
@@ -141,6 +185,15 @@ class GroupVolumes:
                 mask[row] = True
         return mask
 
+    def _unready(self, source: str) -> list[Check]:
+        found = []
+        for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
+            ids = {each.id for each in self._named[source] if each.status == status}
+            mask = ~self._rows(source, partial(_is_one_of, ids)) | self._static(source)
+            kind, words = ("volume_offline", status) if status == "offline" else ("volume_state", "not ready")
+            found.append(Check(kind, f'host volume "{source}" is {words}', mask, source))
+        return found
+
     def _any_of(self, request: VolumeRequest, count: int) -> Check:
         mask = np.zeros(self.fleet.length, dtype=np.bool_)
         for index in range(count):
@@ -171,8 +224,7 @@ class GroupVolumes:
             unless("volume_sticky", f'host volume "{source}" is static, not for sticky use', static)
         if dynamic.any():
             key = (self.job.namespace, self.job.id, group.name)
-            away = self._rows(source, lambda volume: volume.state != READY)
-            unless("volume_state", f'host volume "{source}" is not ready', away & dynamic)
+            checks += self._unready(source)
             access, attachment = modes(request)
             unfit = self._rows(source, lambda volume: not volume.offers(request))
             unless(

@@ -240,26 +240,29 @@ class GroupPass(GroupFacts):
         for alloc in _first(sets.lost, vacant):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
             vacant -= 1
-        if deployment.open:
-            decision.fresh.extend(names.take(vacant))
-            return missing
-        for alloc in _first(self._lost_earlier(), vacant):
+        for alloc in _first(self._ended_earlier(), vacant):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
             vacant -= 1
-        decision.held += vacant
+        if deployment.open:
+            decision.fresh.extend(names.take(vacant))
+        else:
+            decision.held += vacant
         return missing
 
-    def _lost_earlier(self) -> list[Allocation]:
-        """Lost allocations whose replacements found no room at the time; one for each number that is still vacant."""
+    def _ended_earlier(self) -> list[Allocation]:
+        """Allocations that could not be replaced when they ended; one for each number that is still vacant.
+
+        Lost ones count only while the deployment allows no fresh placements.
+        """
         sets, ended = self.sets, self.ended
-        pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew)
-        used = {alloc.index for pool in pools for alloc in pool}
-        lost = {
+        found = {
             alloc.index: alloc
             for alloc in canaries.forget_marked(sets.ignored)
-            if alloc.is_lost_without_replacement and alloc.index not in used
+            if alloc.awaits_volume or (alloc.is_lost_without_replacement and not self.deployment.open)
         }
-        return [alloc for index, alloc in lost.items() if index < self.group.count]
+        pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew) if found else ()
+        used = {alloc.index for pool in pools for alloc in pool}
+        return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
     def _roll(self, destructive: list[Allocation]) -> None:
         """Begin as many destructive updates as the deployment permits."""

@@ -9,6 +9,7 @@ marked allocation, with the stop and the placement in one plan.
   does not count, so replacements that are not up yet delay the rest.
 - Batch work may finish until the deadline; then it is stopped for good.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
+- With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
@@ -156,8 +157,11 @@ def _wait(
     """Collect what the migrate blocks may move. When only system work is left, the drain is done."""
     assert node.drain_strategy is not None
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
-    if len(system) == len(live) and not any(
-        _data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)
+    has_volumes = node.drain_strategy.move_volumes and state.volumes.to_drain(node.id)
+    if (
+        len(system) == len(live)
+        and not has_volumes
+        and not any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id))
     ):
         if not node.drain_strategy.ignore_system_jobs:
             for alloc in system:

@@ -5,7 +5,7 @@ Not here: registrations and heartbeats (heartbeat.py).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -23,12 +23,13 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.drain.rules import marked_but_not_moved
+from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.reports import is_unchanged, with_cluster_times
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
-from daemon.server.volumes import VolumesByNode
+from daemon.server.volumes.placement import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.apply.revival import lost_with
 from daemon.state.commands import (
@@ -44,7 +45,10 @@ from daemon.state.commands import (
 class NodeEndpoints:
     """Handlers of Node.*."""
 
-    def __init__(self, context: ServerContext, watch: NodeWatch, handover: Handover) -> None:
+    def __init__(
+        self, context: ServerContext, watch: NodeWatch, handover: Handover, leader: Callable[[], Leader]
+    ) -> None:
+        self._leader = leader
         self._context = context
         self._watch = watch
         self._handover = handover
@@ -122,7 +126,13 @@ class NodeEndpoints:
                 raise InvalidInput(
                     "a node that begins to drain cannot be made eligible; specify only one of the two"
                 )
-            drain = DrainStrategy(deadline_ns=spec.deadline_ns, ignore_system_jobs=spec.ignore_system_jobs)
+            drain = DrainStrategy(
+                deadline_ns=spec.deadline_ns,
+                ignore_system_jobs=spec.ignore_system_jobs,
+                move_volumes=spec.move_volumes,
+            )
+            if spec.move_volumes:
+                self._check_moves(node, spec, call)
         elif request.mark_eligible:
             evaluations = evals.for_system_jobs(self._context, node)
         changes = await self._context.propose(
@@ -141,6 +151,16 @@ class NodeEndpoints:
             node_modify_index=changes.index,
             eval_id=evaluations[0].id if evaluations else "",
         )
+
+    def _check_moves(self, node: Node, spec: api.DrainSpec, call: Call) -> None:
+        """A drain does not begin if it would wait for ever. Raises: PermissionDenied, InvalidInput, Conflict."""
+        if spec.deadline_ns < 0:
+            raise InvalidInput("a forced drain ends at once, so it cannot move volumes")
+        volumes = self._context.state.volumes.to_drain(node.id)
+        for volume in volumes:
+            call.require("host-volume-move", volume.namespace)
+        for volume in volumes if not any(each.step for each in volumes) else ():
+            self._leader().volumes.planner().move(volume)
 
     @handles(api.NODE_EVALUATE)
     async def evaluate(self, request: api.NodeWrite, call: Call) -> api.NodeEvalsResponse:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from daemon.api.backups import BACKUP_TARGETS
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.keyring import Keyring
@@ -43,6 +44,7 @@ from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.vault import VaultEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
+from daemon.server.endpoints.volume_data import BackupTargetEndpoints, VolumeDataEndpoints
 from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
@@ -52,6 +54,7 @@ from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
+from daemon.server.volumes.repositories import Repositories
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +105,7 @@ def endpoints(parts: Parts) -> list[object]:
         LaunchEndpoints(context, leader),
         LoginEndpoints(context, parts.tokens),
         NamespaceEndpoints(context),
-        NodeEndpoints(context, parts.watch, parts.handover),
+        NodeEndpoints(context, parts.watch, parts.handover, leader),
         NodePoolEndpoints(context),
         OperatorEndpoints(context, leader),
         PolicyEndpoints(context),
@@ -118,7 +121,9 @@ def endpoints(parts: Parts) -> list[object]:
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),
-        VolumeEndpoints(context),
+        VolumeEndpoints(context, leader),
+        VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
+        BackupTargetEndpoints(context, BACKUP_TARGETS),
     ]
     served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
     return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -10,27 +12,29 @@ from daemon.api import catalog as api
 from daemon.api.base import Empty, IdQuery, Query
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
+from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
-from daemon.server.volumes import changed, out_of_reach, placed
+from daemon.server.volumes.moves import NO_RESTIC
+from daemon.server.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
+from daemon.server.volumes.repositories import find_target, repository_of
 from daemon.state.commands import VolumeClaimRemove, VolumesForget, VolumesPut
-
-#: as lists show ids. A name such as `db` must not stand for another volume whose id begins with it.
-_ID_MIN = 8
 
 
 class VolumeEndpoints:
     """Handlers about volumes."""
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader]) -> None:
         self._context = context
+        self._leader = leader
         #: two new volumes of one name would otherwise choose the same node.
         self._placing = asyncio.Lock()
 
@@ -38,7 +42,16 @@ class VolumeEndpoints:
     async def put(self, request: api.VolumePutRequest, call: Call) -> Empty:
         """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
         state = self._context.state
-        wanted = replace(request.volume, namespace=namespace_of(request.namespace), state_description="")
+        wanted = replace(
+            request.volume,
+            namespace=namespace_of(request.namespace),
+            state_description="",
+            operation=None,
+            directory="",
+            copy_of="",
+            superseded_by="",
+            backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
+        )
         if wanted.host_path or not wanted.plugin_id:
             call.require("host-volume-register", wanted.namespace)
         if problems := errors(check_volume(wanted)):
@@ -46,23 +59,33 @@ class VolumeEndpoints:
         space = state.scopes.namespace(wanted.namespace)
         if space is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
+        if wanted.backup is not None:
+            find_target(state, wanted.backup.target)
+            for capability in wanted.backup.capabilities:
+                call.require(capability, wanted.namespace)
+        stored = None if request.is_new else find_volume(state, wanted.namespace, wanted.id)
+        if stored is not None and stored.directory:
+            # its file may still name the place from which it has moved
+            wanted = replace(wanted, node_id="", node_pool="")
         if wanted.node_id:
             wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
-        if not request.is_new:
-            stored = self._find(wanted.namespace, wanted.id)
+        if stored is not None:
+            wanted = replace(wanted, backup=stored.backup) if request.keeps_backup else wanted
             if why := out_of_reach(state, stored):
                 raise Conflict(f'volume "{stored.name}" cannot be changed: {why}')
             return await self._write(changed(stored, wanted))
         async with self._placing:
             if state.volumes.find(wanted.id):
                 return Empty(index=state.index)  # a copy of this request was here first
+            if any(each.directory == wanted.id for each in state.volumes.all()):
+                raise InvalidInput(f"the id {wanted.id} belongs to the directory of another volume")
             return await self._write(placed(state, limited_volume(state, space, wanted)))
 
     @handles(api.VOLUME_DELETE)
     async def delete(self, request: api.VolumeDeleteRequest, call: Call) -> Empty:
         """Tell the node to remove a volume, or forget it. Raises: NotFound, Conflict."""
         state = self._context.state
-        volume = self._find(request.namespace, request.id)
+        volume = find_volume(state, request.namespace, request.id)
         if why := state.volumes.in_use(volume):
             raise Conflict(f'volume "{volume.name}" {why}')
         if request.force:
@@ -132,8 +155,33 @@ class VolumeEndpoints:
         state = self._context.state
 
         def read() -> api.VolumeResponse:
-            volume = self._find(request.namespace, request.id)
+            volume = find_volume(state, request.namespace, request.id)
+            operation_id = volume.operation.id if volume.operation else ""
+            parts = self._progress(operation_id, volume)
+            copies = (
+                each
+                for each in state.volumes.all()
+                if (each.namespace, each.copy_of) == volume.key[:2] and each.superseded_by
+            )
+            row = state.volumes.repositories.get(
+                repository_of(volume, volume.backup.target).key if volume.backup else ""
+            )
+            node = state.node(volume.node_id)
+            lacks_restic = volume.backup and node and RESTIC_ATTRIBUTE not in node.attributes
             return api.VolumeResponse(
+                bound_jobs=tuple(state.volumes.bound_jobs(volume)),
+                done_bytes=sum(done for done, _ in parts),
+                total_bytes=sum(total for _, total in parts),
+                companions=tuple(
+                    each.name
+                    for each in state.volumes.in_operation(operation_id)
+                    if each != volume and not each.copy_of
+                ),
+                superseded=tuple(each.name for each in sorted(copies, key=lambda each: each.modify_index)),
+                repository=replace(row, secret=None) if row else None,
+                backup_problem=f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
+                if lacks_restic
+                else "",
                 index=volume.modify_index,
                 volume=self._shown(volume),
                 allocations=tuple({alloc.id: alloc for alloc, _ in state.volumes.uses(volume)}.values()),
@@ -188,22 +236,16 @@ class VolumeEndpoints:
         command = VolumeClaimRemove(time_ns=context.clock.now_ns(), claim=claim, evaluations=evaluations)
         return Empty(index=(await context.propose(command)).index)
 
+    def _progress(self, operation_id: str, volume: DynamicVolume) -> Collection[tuple[int, int]]:
+        with suppress(NotLeader):
+            return self._leader().volumes.progress.get((operation_id, volume.step), {}).values()
+        return ()
+
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
         why = out_of_reach(self._context.state, volume)
-        state = DELETING if volume.state == DELETING else UNAVAILABLE
-        return replace(volume, state=state, state_description=why) if why else volume
-
-    def _find(self, namespace: str, text: str) -> DynamicVolume:
-        """The only volume with this name, or with an id that begins like this."""
-        found = [
-            each
-            for each in self._context.state.volumes.all()
-            if each.namespace == namespace_of(namespace)
-            and (each.name == text or (len(text) >= _ID_MIN and each.id.startswith(text)))
-        ]
-        if not found:
-            raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
-        if len(found) > 1:
-            ids = ", ".join(each.id[:_ID_MIN] for each in found[:5])
-            raise InvalidInput(f"{text!r} matches {len(found)} volumes; specify one of their ids: {ids}")
-        return found[0]
+        state = volume.status if volume.state == DELETING or volume.copy_of else UNAVAILABLE
+        return (
+            replace(volume, state=state, state_description=why)
+            if why
+            else replace(volume, state=volume.status)
+        )

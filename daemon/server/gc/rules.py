@@ -167,11 +167,11 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
     going = [alloc for alloc in allocs if _alloc(alloc, job, now_ns, age_ns)]
     if (
         job is not None
-        and any(each.is_lost_without_replacement for each in going)
+        and any(each.is_lost_without_replacement or each.awaits_volume for each in going)
         and _lacks_room(state, job)
     ):
         # while a deployment holds new allocations back, only these records permit the replacements
-        going = [each for each in going if not each.is_lost_without_replacement]
+        going = [each for each in going if not (each.is_lost_without_replacement or each.awaits_volume)]
     if job is not None and not job.stop:
         going = [each for each in going if not _may_be_revived(state, each, now_ns, ages)]
     return len(going) == len(allocs), [each.id for each in going]

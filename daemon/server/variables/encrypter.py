@@ -47,6 +47,10 @@ class Encrypter:
         _check(keys, self._state.variables.root_keys, "the variables of this cluster")
         self._keys = keys
 
+    @property
+    def wrapping_keys(self) -> tuple[bytes, ...]:
+        return self._keys.in_use
+
     def check(self) -> None:
         """Raises InvalidInput, unless all root keys can be opened."""
         _check(self._keys, self._state.variables.root_keys, "the variables of this cluster")

@@ -23,6 +23,7 @@ from daemon.model.scaling import ScalingEvent
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.model.variable import RootKey
+from daemon.model.volume import VolumeOperation
 from daemon.state.calendar import Calendar
 
 #: which fields of the state's structs contain the cluster's time.
@@ -47,6 +48,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     TaskEvent: ("time_ns",),
     TaskState: ("last_restart_ns", "started_at_ns", "finished_at_ns"),
     VersionTag: ("tagged_time_ns",),
+    VolumeOperation: ("modify_time_ns",),
 }
 
 T = TypeVar("T")

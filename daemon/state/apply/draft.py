@@ -86,6 +86,9 @@ class Draft(PlainDraft):
         self.remove(self.tables.launches, job.key)
         self.remove(self.tables.scaling, job.key)
         self.remove(self.tables.claims, job.key)
+        if job.parent_id:
+            # any other job may be submitted again, and must find its data
+            self.remove(self.tables.bindings, job.key)
         self.tables.old_versions.pop(job.key)
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)

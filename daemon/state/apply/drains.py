@@ -80,6 +80,7 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
     drain = DrainStrategy(
         deadline_ns=asked.deadline_ns,
         ignore_system_jobs=asked.ignore_system_jobs,
+        move_volumes=asked.move_volumes,
         started_at_ns=started,
         force_deadline_ns=draft.time_ns + asked.deadline_ns if asked.deadline_ns > 0 else 0,
     )

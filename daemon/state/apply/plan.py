@@ -25,7 +25,7 @@ from daemon.state.allocs.table import AllocTable
 from daemon.state.apply import csi, revival
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.volumes import claim_volumes, refused
+from daemon.state.apply.volumes import bind, claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
 from daemon.state.commands.nodes import NodeRestart
@@ -47,6 +47,8 @@ class _Pass:
         #: number of the first of these blocks.
         self.first_block = draft.tables.allocs.next_block
         self.placed = 0
+        #: by job version, the placed and updated allocations that may have data on their nodes.
+        self.with_data: dict[int, list[Allocation]] = {}
         self.full = True
         #: the cluster has ever had a CSI volume.
         self.has_csi = "csi" in draft.tables.table_indexes and draft.tables.feature_level >= CSIUpdate.since
@@ -66,6 +68,15 @@ class _Pass:
         """The group, if it has volumes of the type `csi`."""
         group = self.versions[version].group(name)
         return group if group is not None and group.volumes and group.csi_requests else None
+
+    def may_bind(self, version: int, name: str) -> bool:
+        """Whether the allocations of a group can get bindings."""
+        group = self.versions[version].group(name)
+        return (
+            group is not None
+            and group.has_storage
+            and (group.sticky_node or len(self.draft.tables.volumes) > 0)
+        )
 
     def committed(self, alloc_id: str) -> bool:
         """True when this plan placed that allocation."""
@@ -128,6 +139,8 @@ def _store(draft: Draft, command: PlanApply) -> PlanApplied:
         _update(run, update, moved)
     for mark in command.marks:
         _mark(run, mark)
+    for version, allocs in run.with_data.items():
+        bind(draft, run.versions[version], allocs)
     for evaluation in command.evaluations:
         own = evaluation.id == command.eval_id or evaluation.status == EvalStatus.BLOCKED
         if run.full or not own:
@@ -185,6 +198,8 @@ def _place_block(run: _Pass, block: AllocBlock) -> None:
     if len(draft.tables.volumes):
         for row in range(block.count if _sticky(run, block.job_version, block.task_group) else 0):
             _claim(run, block.row(row))
+    if run.may_bind(block.job_version, block.task_group):
+        run.with_data.setdefault(block.job_version, []).extend(map(block.row, range(block.count)))
     run.blocks.append(block)
     run.placed += block.count
 
@@ -193,7 +208,7 @@ def _within_volumes(run: _Pass, block: AllocBlock) -> AllocBlock:
     """The block with only those rows that may use the dynamic volumes of their nodes."""
     draft, job = run.draft, run.versions[block.job_version]
     group = job.group(block.task_group)
-    if group is None or not group.volumes:
+    if group is None or not group.has_storage:
         return block
     keep = np.ones(block.count, dtype=np.bool_)
     for row, position in enumerate(node_rows(block).tolist()):
@@ -245,7 +260,7 @@ def _without_volumes(run: _Pass, alloc: Allocation) -> str:
     """Why it may not use its dynamic host volumes or CSI volumes; "" when it may."""
     job = run.versions[alloc.job_version]
     group = job.group(alloc.task_group)
-    if group is None or not group.volumes:
+    if group is None or not group.has_storage:
         return ""
     of_csi = csi.refused(run.draft, job, group, alloc, run.command.stops) if group.csi_requests else ""
     return of_csi or refused(run.draft, job, group, alloc.node_id, alloc.index)
@@ -278,6 +293,8 @@ def _store_alloc(run: _Pass, alloc: Allocation) -> None:
     )
     run.rows.add(alloc.id)
     run.placed += 1
+    if run.may_bind(alloc.job_version, alloc.task_group):
+        run.with_data.setdefault(alloc.job_version, []).append(alloc)
     if len(draft.tables.volumes) and _sticky(run, alloc.job_version, alloc.task_group):
         _claim(run, alloc)
     before = draft.tables.allocs.bare(alloc.previous_allocation) if alloc.previous_allocation else None
@@ -334,6 +351,8 @@ def _update(run: _Pass, update: InPlaceUpdate, moved: str) -> None:
     if run.quota is not None and not run.quota.admit(update.allocated_resources, 1, before):
         run.refuse(update.alloc_id, run.quota.reason)
         return
+    if run.may_bind(update.job_version, before.task_group):
+        run.with_data.setdefault(update.job_version, []).append(before)
     joins = update.deployment_id != before.deployment_id
     after = replace(
         before,

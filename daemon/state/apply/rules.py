@@ -23,6 +23,7 @@ from daemon.state.apply import (  # noqa: F401
     tags,
     variables,
     vault,
+    volume_operations,
     volumes,
 )
 from daemon.state.apply.draft import APPLY as APPLY

@@ -8,6 +8,11 @@ allocations at the same time.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput
@@ -15,14 +20,25 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
+    OPERATIONS_SINCE,
     READY,
     VOLUME_STATES,
+    Binding,
     DynamicVolume,
     VolumeClaim,
+    bindings_in_force,
     shut_out,
+    source_of,
 )
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import NamespaceDelete, VolumeClaimRemove, VolumesForget, VolumesPut
+from daemon.state.apply.volume_operations import fail
+from daemon.state.commands import (
+    BindingsRelease,
+    NamespaceDelete,
+    VolumeClaimRemove,
+    VolumesForget,
+    VolumesPut,
+)
 from daemon.state.scopes import Scopes
 from daemon.state.volumes import Volumes
 
@@ -49,6 +65,14 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
             return
     for volume in command.volumes:
         draft.upsert(draft.tables.volumes, volume)
+        # a new volume has users only if it holds their anonymous volumes
+        for alloc, _ in (
+            Volumes(draft.tables).uses(volume) if volume.directory and not volume.modify_index else ()
+        ):
+            if (
+                job := draft.tables.jobs.get((alloc.namespace, alloc.job_id))
+            ) is not None and not alloc.terminal:
+                bind(draft, job, [alloc])
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -70,7 +94,15 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
     gone = set(command.volume_ids)
     rows = [row for row in draft.tables.volumes.values() if row.id in gone]
     for row in rows:
-        draft.remove(draft.tables.volumes, draft.tables.volumes.key_of(row))
+        if row.operation is not None:
+            fail(
+                draft,
+                Volumes(draft.tables).in_operation(row.operation.id),
+                f'volume "{row.name}" was deregistered',
+            )
+        draft.remove(draft.tables.volumes, row.key)
+        for each in [each for each in draft.tables.bindings.values() if each.namespace == row.namespace]:
+            _unbind(draft, (each.namespace, each.job_id), partial(Binding.is_to, volume=row))
     for volume_id in sorted(gone - {row.id for row in rows}):
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
@@ -89,8 +121,42 @@ def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
         )
         return
     _keep(draft, claims, tuple(each for each in claims if each != command.claim))
+    claim, volumes = command.claim, Volumes(draft.tables).find(command.claim.volume_id)
+    _unbind(
+        draft,
+        (claim.namespace, claim.job_id),
+        lambda each: each.group == claim.task_group and any(map(each.is_to, volumes)),
+    )
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+@applies(BindingsRelease)
+def apply_release(draft: Draft, command: BindingsRelease) -> None:
+    """Let the job's next allocations start on any node. Those that run continue."""
+    key = command.namespace, command.job_id
+    _unbind(draft, key, lambda each: each.volume == command.volume)
+    if claims := draft.tables.claims.get(key):
+        ids = {each.id for each in draft.tables.volumes.values() if each.name == command.volume}
+        _keep(draft, claims, tuple(each for each in claims if each.volume_id not in ids))
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
+
+
+def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool]) -> None:
+    if (row := draft.tables.bindings.get(key)) is None:
+        return
+    kept = tuple(each for each in row.bindings if not ends(each))
+    if not kept:
+        draft.remove(draft.tables.bindings, key)
+    elif kept != row.bindings:
+        draft.put(draft.tables.bindings, replace(row, bindings=kept))
+
+
+def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:
+    """Record where these allocations have their data."""
+    if draft.tables.feature_level >= OPERATIONS_SINCE and (row := Volumes(draft.tables).bound(job, allocs)):
+        draft.put(draft.tables.bindings, row)
 
 
 def _keep(draft: Draft, claims: tuple[VolumeClaim, ...], kept: tuple[VolumeClaim, ...]) -> None:
@@ -104,12 +170,26 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
     """Why an allocation may not use the volumes of that node now; "" when it may."""
     volumes = Volumes(draft.tables)
     for request, volume in volumes.asked_for(job, group, node_id, index):
-        if volume.state != READY:
-            return f'volume "{volume.name}" ({volume.id}) is {volume.state}'
+        if volume.status != READY:
+            return f'volume "{volume.name}" ({volume.id}) is {volume.status}'
         if not request.read_only and shut_out(
             request, (job.namespace, job.id, group.name), volumes.writers(volume)
         ):
             return f'volume "{volume.name}" ({volume.id}) has a writer of another group'
+    # the volume may have moved since the plan was made, or since the allocation was lost
+    own = (each for each in volumes.bindings(*job.key) if each.index == index < group.count)
+    if any(each.node_id != node_id for each in bindings_in_force(job, group, own)):
+        return "its data is on another node"
+    node = draft.tables.nodes.get(node_id)
+    for request in group.volumes.values() if node and draft.tables.feature_level >= OPERATIONS_SINCE else ():
+        name = source_of(request, index)
+        is_here = (node and name in node.host_volumes) or (
+            job.namespace,
+            name,
+            node_id,
+        ) in draft.tables.volumes
+        if request.type == "host" and not is_here:
+            return f'the node has no volume "{name}"'
     return ""
 
 

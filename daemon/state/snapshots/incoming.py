@@ -12,11 +12,13 @@ from collections.abc import Iterable
 
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
+from daemon.model.volume import OPERATIONS_SINCE
 from daemon.state.commands.base import LEAP
 from daemon.state.key_table import KeyTable
 from daemon.state.snapshots.reader import SnapshotReader
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.tables import TOPICS, Tables
+from daemon.state.volumes import Volumes
 
 
 class Incoming:
@@ -76,6 +78,7 @@ class Incoming:
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
+        _settle_volumes(new, old.feature_level)
         new.feature_level = old.feature_level
         new.incoming = None
         _add_unknown(old.keys, new.keys)
@@ -116,3 +119,12 @@ def _add_unknown(ours: KeyTable, theirs: KeyTable) -> None:
     for key in theirs.all():
         if ours.get(key.id) is None and not (key.node_id and ours.of_node(key.node_id)):
             ours.put(key)
+
+
+def _settle_volumes(new: Tables, level: int) -> None:
+    """End the operations in a backup, but keep their copies: one may have become the volume since, and been written."""
+    for row in [each for each in new.volumes.values() if each.step]:
+        new.volumes.put(row.key, row.operating(steps=(), error="the cluster's state was restored"))
+    if new.feature_level < OPERATIONS_SINCE <= level:
+        for each in Volumes(new).earlier_bindings():
+            new.bindings.put(new.bindings.key_of(each), each)

@@ -26,6 +26,7 @@ WORKLOADS = (
     "services",
     "mesh",
     "apply",
+    "volumes",
     "templates",
     "list",
     "growth",

@@ -69,6 +69,12 @@ Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator
 Allocations.Stats                   read-job                     operator reader
 Allocations.Traffic                 read-job                     operator reader
+Backup.ListRepositories             host-volume-read             operator reader
+Backup.Password                     host-volume-export           operator
+BackupTarget.Delete                 cluster:manage               operator
+BackupTarget.Get                    operator:read                operator reader
+BackupTarget.List                   operator:read                operator reader
+BackupTarget.Upsert                 cluster:manage               operator
 ClientStats.Stats                   node:read                    operator reader
 CSIPlugin.Get                       plugin:read                  operator reader
 CSIPlugin.List                      plugin:list                  operator reader
@@ -78,6 +84,9 @@ CSIVolume.Detach                    csi-write-volume             operator
 CSIVolume.Get                       csi-read-volume              operator reader
 CSIVolume.List                      csi-list-volume              operator reader
 CSIVolume.Put                       csi-write-volume             operator
+ClientVolume.Export                 -
+ClientVolume.Import                 -
+ClientVolume.Read                   -
 Connect.Rotate                      keyring:rotate               operator
 Connect.Status                      read-job                     operator reader
 Deployment.Allocations              read-job                     operator reader
@@ -97,12 +106,19 @@ FileSystem.Logs                     read-logs                    operator reader
 FileSystem.Stat                     list-fs                      operator reader
 FileSystem.Stream                   read-fs                      operator
 Gossip.Keyring                      agent:write                  operator
+HostVolume.Backup                   host-volume-create           operator
+HostVolume.Cancel                   host-volume-create           operator
 HostVolume.Delete                   host-volume-delete           operator
 HostVolume.DeleteClaim              host-volume-delete           operator
+HostVolume.Export                   host-volume-export           operator
 HostVolume.Get                      host-volume-read             operator reader
+HostVolume.Import                   host-volume-import           operator
 HostVolume.List                     host-volume-read             operator reader
 HostVolume.ListClaims               host-volume-read             operator reader
+HostVolume.Move                     host-volume-move             operator
 HostVolume.Put                      host-volume-create           operator
+HostVolume.Release                  register-job                 operator
+HostVolume.Restore                  host-volume-restore          operator
 Intention.Check                     read-intentions              operator reader
 Intention.Delete                    write-intentions             operator
 Intention.List                      read-intentions              operator reader
@@ -141,9 +157,12 @@ Namespace.DeleteNamespace           cluster:manage               operator
 Namespace.GetNamespace              self:read                    operator reader
 Namespace.ListNamespaces            self:read                    operator reader
 Namespace.UpsertNamespace           cluster:manage               operator
+Node.AddAnonymousVolume             -                            node
+Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
 Node.Evaluate                       node:write                   operator
 Node.FetchDisk                      -                            node
+Node.FetchVolumeFiles               -                            node
 Node.GetClientAllocs                -                            node
 Node.GetNode                        node:read                    operator reader node
 Node.IssueCertificate               -                            node
@@ -155,6 +174,7 @@ Node.Register                       -                            node
 Node.CSIVolume                      -                            node
 Node.ReportCSI                      -                            node
 Node.ReportVolume                   -                            node
+Node.ReportVolumeStep               -                            node
 Node.SignIdentities                 -                            node
 Node.SignMesh                       -                            node
 Node.TakeTurn                       -                            node

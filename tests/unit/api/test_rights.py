@@ -90,7 +90,9 @@ def test_a_stored_policy_gains_no_right_from_a_newer_reading_of_its_text():
 
 def test_every_capability_but_management_can_be_granted():
     assert ALL - set(KIND_OF) == {"cluster:manage", "self:read", "status:read"}
-    assert len(KINDS["namespace"].words) == 46, "those of Nomad, besides deny, and two for intentions"
+    assert len(KINDS["namespace"].words) == 50, (
+        "those of Nomad, besides deny, two for intentions and four for the data of volumes"
+    )
 
 
 def test_the_closest_label_decides_alone():

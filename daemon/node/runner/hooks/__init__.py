@@ -29,6 +29,7 @@ TASK_HOOKS = [
     HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
+    HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),
     HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
     HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),
     HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),

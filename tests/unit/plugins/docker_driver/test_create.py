@@ -408,7 +408,7 @@ def test_capabilities(
         ({"security_opt": ["no-new-privileges:false"]}, {}, "security_opt"),
         ({"security_opt": ["label=type:spc_t"]}, {"allow_security_opt": ["label=level:*"]}, "security_opt"),
         ({"devices": [{"host_path": "/dev/sda"}]}, {}, "devices"),
-        ({"volumes": ["/etc:/x"]}, {}, r"'/etc:/x'.*outside.*volumes \{ enabled = true \}"),
+        ({"volumes": ["/etc:/x"]}, {}, r"'/etc:/x'.*outside.*volumes \{ allowed_paths = .*/etc"),
         ({"volumes": ["../../B/secret:/x"]}, {}, "outside of the allocation"),
         ({"volumes": ["..:/x"]}, {}, "directories of other tasks"),
         ({"volumes": ["../other:/x"]}, {}, "directories of other tasks"),

@@ -173,8 +173,8 @@ def test_each_allocation_gets_the_volume_of_its_number(static: bool) -> None:
     assert 'missing host volume "d[2]"' in lack(attempt)
 
 
-def test_the_first_advice_keeps_the_data_and_another_volume_is_called_empty() -> None:
+def test_all_advice_keeps_the_data() -> None:
     w = MiniWorld([make_node("a"), make_node("b"), replace(make_node("c"), status=NodeStatus.DOWN)])
     first, second = w.run(asking(), volumes=(volume("c"),)).evaluation.failed_tg_allocs["web"].suggestions
     assert first.startswith('bring node "c" back')
-    assert "an empty volume" in second and 'without the data of "d" on node "c"' in second
+    assert "encamp volume restore" in second and 'without the data of "d" on node "c"' in second

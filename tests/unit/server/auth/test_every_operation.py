@@ -31,10 +31,12 @@ LEAST = {
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
         Namespace.DeleteNamespace Namespace.UpsertNamespace Region.AcceptAuthority
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
-        ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke""",
+        ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
+        BackupTarget.Upsert BackupTarget.Delete""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog
-        Node.CSIVolume Node.ReportCSI
+        Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
+        Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -55,7 +57,7 @@ LEAST = {
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
-    "register-job": "Job.Register Rollout.Stage",
+    "register-job": "HostVolume.Release Job.Register Rollout.Stage",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
@@ -72,8 +74,12 @@ LEAST = {
     "delete-service-registration": "Service.Delete",
     "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal",
     "alloc-exec alloc-node-exec": "Allocations.Exec",
-    "host-volume-read": "HostVolume.Get HostVolume.List HostVolume.ListClaims",
-    "host-volume-create": "HostVolume.Put",
+    "host-volume-read": "HostVolume.Get HostVolume.List HostVolume.ListClaims Backup.ListRepositories",
+    "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel",
+    "host-volume-export": "HostVolume.Export Backup.Password",
+    "host-volume-import": "HostVolume.Import",
+    "host-volume-move": "HostVolume.Move",
+    "host-volume-restore": "HostVolume.Restore",
     "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim",
     "csi-list-volume": "CSIVolume.List",
     "csi-read-volume": "CSIVolume.Get",
@@ -93,7 +99,8 @@ LEAST = {
     "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
     "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
-    "operator: read": """Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
+    "operator: read": """BackupTarget.Get BackupTarget.List
+        Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
         Operator.ServerHealth""",
     "operator: write": "Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
     "operator: snapshot-save": "Operator.SnapshotSave",
@@ -106,7 +113,8 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 OF_NODES = """Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
-    Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI""".split()
+    Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI
+    Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 

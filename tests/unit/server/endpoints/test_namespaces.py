@@ -18,7 +18,7 @@ from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
 from daemon.model.volume import MKDIR, DynamicVolume
-from daemon.server.volumes import plugin_attribute
+from daemon.server.volumes.placement import plugin_attribute
 from daemon.state.commands import JobRegister
 from tests.support.aclkit import WITH_ACLS, ask, put_policy, token_for
 from tests.support.serverkit import Kit, make_job

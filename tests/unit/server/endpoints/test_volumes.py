@@ -285,7 +285,9 @@ async def test_a_volume_of_a_lost_node_is_deleted_only_with_force_which_frees_it
     second = await site.node("two")
     await site.put()
     await site.lose(site.agents[0])
-    assert 'claimed sticky volume "data" is elsewhere' in await site.run(sticky=True, env={"A": "b"})
+    assert 'its data is in the volume "data" on node "test-node"' in await site.run(
+        sticky=True, env={"A": "b"}
+    )
     assert (await site.kit.call(api.VOLUME_GET, api.IdQuery(id=volume.id))).volume.state == "unavailable"
     with pytest.raises(Conflict, match="-force"):
         await site.delete(volume)

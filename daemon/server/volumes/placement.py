@@ -8,12 +8,26 @@ from pathlib import PurePosixPath
 from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
-from daemon.model.volume import DELETING, MKDIR, PENDING, DynamicVolume, plugin_attribute
+from daemon.model.scopes import DEFAULT
+from daemon.model.volume import (
+    DELETING,
+    MKDIR,
+    OPERATIONS_SINCE,
+    PENDING,
+    READY,
+    DynamicVolume,
+    node_changes,
+    plugin_attribute,
+)
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.targets import value_on
 from daemon.state.state import State
+
+#: as lists show ids. A name such as `db` must not stand for another volume whose id begins with it.
+_ID_MIN = 8
 
 
 class VolumesByNode:
@@ -37,7 +51,7 @@ def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
     """The record of a new volume, on the suitable node with the fewest volumes. Raises: Conflict."""
     others = VolumesByNode(state)
     nodes = [node for node in state.nodes() if wanted.node_id in ("", node.id)]
-    reasons = {node.id: _why_not(node, wanted, others.of(node.id)) for node in nodes}
+    reasons = {node.id: why_not(node, wanted, others.of(node.id)) for node in nodes}
     good = [node for node in nodes if not reasons[node.id]]
     if not good:
         counts = Counter(reasons.values()).most_common(5)
@@ -49,7 +63,8 @@ def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
     )
 
 
-def _why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
+def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
+    """Why the node cannot get this volume beside the others; "" when it can."""
     # an operator who names a node may want to prepare it before it takes work
     if not (node.status == NodeStatus.READY if wanted.node_id else node.ready):
         return "its disk is full" if node.serving and node.disk_problem else "it is not ready"
@@ -66,6 +81,7 @@ def _why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...
     if wanted.name in (
         *node.host_volumes,
         *(each.name for each in others if each.namespace == wanted.namespace),
+        *(each.copy_of for each in others if each.namespace == wanted.namespace and each.step),
     ):
         return "it has a volume of that name, which only a file with its id changes"
     paths = (*(each.host_path for each in others), *(each.path for each in node.host_volumes.values()))
@@ -83,6 +99,9 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
     """The next revision of a volume. Raises: InvalidInput, Conflict."""
     if stored.state == DELETING:
         raise Conflict(f'volume "{stored.name}" is being deleted')
+    if stored.copy_of or stored.step:
+        what = "is busy; wait for it, or use `encamp volume cancel`" if stored.step else f"is {stored.status}"
+        raise Conflict(f'volume "{stored.name}" cannot be changed: it {what}')
     for key in ("name", "plugin_id", "node_id", "node_pool", "host_path"):
         old, new = getattr(stored, key), getattr(wanted, key)
         if old != new and (new or key == "plugin_id") and (key, new) != ("node_pool", "all"):
@@ -93,8 +112,16 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         raise InvalidInput(
             f"capacity_max is below the {stored.capacity_bytes} bytes of the volume, which cannot shrink"
         )
+    schedules = {each.backup and (each.backup.cron, each.backup.time_zone) for each in (stored, wanted)}
+    tried_ns = stored.backup_tried_ns if len(schedules) == 1 else wanted.backup_tried_ns
+    if (stored.backup or wanted.backup) and stored.state == READY and not node_changes(stored, wanted):
+        # the node has nothing to do, so the volume may be in use
+        return replace(stored, backup=wanted.backup, backup_tried_ns=tried_ns)
     return replace(
         wanted,
+        backup_tried_ns=tried_ns,
+        directory=stored.directory,
+        operation=stored.operation,
         node_id=stored.node_id,
         node_pool=stored.node_pool,
         host_path=stored.host_path,
@@ -111,3 +138,25 @@ def out_of_reach(state: State, volume: DynamicVolume) -> str:
     if node is None:
         return "its node is gone"
     return "" if node.status == NodeStatus.READY else f"its node {node.name} is {node.status}"
+
+
+def too_old(node: Node | None) -> str:
+    """Why a node cannot take part in an operation; "" when it can."""
+    is_old = node is not None and node.attributes.get(ATTRIBUTE, "1") in map(str, range(OPERATIONS_SINCE))
+    return "the node's agent is older than version 0.4; upgrade it" if is_old else ""
+
+
+def find_volume(state: State, namespace: str, text: str) -> DynamicVolume:
+    """The only volume with this name, or with an id that begins like this. Raises: NotFound, InvalidInput."""
+    found = [
+        each
+        for each in state.volumes.all()
+        if each.namespace == (namespace or DEFAULT)
+        and (each.name == text or (len(text) >= _ID_MIN and each.id.startswith(text)))
+    ]
+    if not found:
+        raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
+    if len(found) > 1:
+        ids = ", ".join(each.id[:_ID_MIN] for each in found[:5])
+        raise InvalidInput(f"{text!r} matches {len(found)} volumes; specify one of their ids: {ids}")
+    return found[0]

@@ -1,0 +1,205 @@
+"""Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from daemon.api.access import InNamespace, OwnNode, Servers, Target
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.disks import Id, Size
+from daemon.api.operation import Kind, Operation
+from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.base import Wire
+from daemon.model.volume import Step
+
+#: the limits of one request for the contents of files.
+RANGES_MAX = 256
+RANGE_BYTES = 16 * 1024 * 1024
+Text = Annotated[str, Meta(max_length=2000)]
+
+
+class VolumeWrite(Write, frozen=True, kw_only=True):
+    """A write about the volume with this name or id."""
+
+    id: str
+
+
+class VolumeMoveRequest(VolumeWrite, frozen=True, kw_only=True):
+    """Move a volume, with those that must stay on one node with it. Without `node_id`, the servers choose."""
+
+    node_id: str = ""
+
+
+class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
+    """Replace the data of a volume by a snapshot; "": the newest. `force`: also if its node is unreachable."""
+
+    snapshot: str = ""
+    force: bool = False
+
+
+class VolumeExportRequest(VolumeWrite, frozen=True, kw_only=True):
+    """Get a volume, or the directory `path` in it, as a tar archive."""
+
+    path: str = ""
+
+
+class ReleaseRequest(Write, frozen=True, kw_only=True):
+    """Let a job start without the data in the volume of this name; "": without that in its host paths."""
+
+    job_id: str
+    volume: str = ""
+
+
+# ---- between nodes and servers ----
+
+
+class StepReport(Write, frozen=True, kw_only=True):
+    """The progress or the end of a step on a node."""
+
+    node_id: str
+    secret_id: str
+    operation_id: str
+    volume_id: str
+    step: Step
+    has_ended: bool = False
+    error: Text = ""
+    done_bytes: Size = 0
+    total_bytes: Size = 0
+    snapshots: Annotated[dict[Text, int], Meta(max_length=SNAPSHOTS_LISTED)] | None = None
+
+
+class StepGrant(Answer, frozen=True, kw_only=True):
+    """The leader confirms that a step is current."""
+
+    access: RepositoryAccess | None = None
+
+
+class AnonymousVolumeRequest(Write, frozen=True, kw_only=True):
+    """A node has created this directory for the anonymous volumes of an allocation."""
+
+    node_id: str
+    secret_id: str
+    alloc_id: str
+    directory: str
+
+
+class FileEntry(Wire, frozen=True, kw_only=True):
+    """A file of any type. `path`: the names below the volume; (): the volume's own directory."""
+
+    path: tuple[bytes, ...] = ()
+    mode: Id
+    uid: Id = 0
+    gid: Id = 0
+    size: Size = 0
+    mtime_ns: int = 0
+    ctime_ns: int = 0
+    #: unique in the volume.
+    inode: str = ""
+    has_hard_links: bool = False
+    link_target: bytes = b""
+    device: Size = 0
+    xattrs: dict[bytes, bytes] = {}
+
+
+class FileRange(Wire, frozen=True, kw_only=True):
+    """A part of a file. `digests`: those of the blocks that the asking node has; b"": it has only zeros."""
+
+    path: tuple[bytes, ...]
+    inode: str
+    offset: Size = 0
+    length: Annotated[int, Meta(ge=0, le=RANGE_BYTES)]
+    digests: bytes = b""
+
+
+class FileQuery(Wire, frozen=True, kw_only=True):
+    """Asks for the blocks that differ in `ranges` or, without any, for the entries after a path; None: the first."""
+
+    after: tuple[bytes, ...] | None = None
+    ranges: Annotated[tuple[FileRange, ...], Meta(max_length=RANGES_MAX)] = ()
+    #: flush and measure the volume first.
+    surveys: bool = False
+
+
+class RangeData(Wire, frozen=True, kw_only=True):
+    """The blocks that differ in the first `length` bytes of a range, by their offsets."""
+
+    length: Size = 0
+    blocks: tuple[tuple[Size, bytes], ...] = ()
+    #: the file was removed or replaced since it was listed.
+    is_gone: bool = False
+
+
+class FilePage(Answer, frozen=True, kw_only=True):
+    """The next entries, or the data of the first ranges."""
+
+    entries: tuple[FileEntry, ...] = ()
+    ranges: tuple[RangeData, ...] = ()
+    #: from a survey: a file whose ctime is before this time gets a new ctime with any later write.
+    settled_ns: int = 0
+    total_bytes: Size = 0
+    disk_bytes: Size = 0
+
+
+class FetchFilesRequest(Query, frozen=True, kw_only=True):
+    """The destination of a move reads the volume of this name."""
+
+    node_id: str
+    secret_id: str
+    operation_id: str
+    source_node_id: str
+    name: str
+    state_index: int = 0
+    query: FileQuery
+
+
+class NodeVolumeRequest(Query, frozen=True, kw_only=True):
+    """A server asks the node `id` about one of its volumes."""
+
+    id: str
+    storage_id: str
+    query: FileQuery = FileQuery()
+    path: str = ""
+    is_restricted: bool = False
+
+
+_OF_NODE = Servers(of=Target("node"))
+
+# fmt: off
+VOLUME_MOVE = Operation(
+    "HostVolume.Move", VolumeMoveRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-move"), http="PUT /v1/volume/host/{id}/move")
+VOLUME_BACKUP = Operation(
+    "HostVolume.Backup", VolumeWrite, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-create"), http="PUT /v1/volume/host/{id}/backup")
+VOLUME_RESTORE = Operation(
+    "HostVolume.Restore", VolumeRestoreRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-restore"), http="PUT /v1/volume/host/{id}/restore")
+#: it also needs the capability with which the operation began.
+VOLUME_CANCEL = Operation(
+    "HostVolume.Cancel", VolumeWrite, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-create"), http="PUT /v1/volume/host/{id}/cancel")
+VOLUME_RELEASE = Operation(
+    "HostVolume.Release", ReleaseRequest, Empty, Kind.WRITE,
+    needs=InNamespace("register-job"), http="PUT /v1/volumes/release")
+#: it changes nothing, but the audit log records only writes.
+VOLUME_EXPORT = Operation(
+    "HostVolume.Export", VolumeExportRequest, Empty, Kind.AT_MOST_ONCE, is_stream=True,
+    needs=InNamespace("host-volume-export"), http=None)
+#: the caller ends the archive with an empty frame, and the node answers with one frame of warnings.
+VOLUME_IMPORT = Operation(
+    "HostVolume.Import", VolumeWrite, Empty, Kind.AT_MOST_ONCE, is_stream=True,
+    needs=InNamespace("host-volume-import"), http=None)
+NODE_BEGIN_STEP = Operation("Node.BeginVolumeStep", StepReport, StepGrant, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
+NODE_REPORT_STEP = Operation("Node.ReportVolumeStep", StepReport, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
+NODE_ADD_VOLUME = Operation(
+    "Node.AddAnonymousVolume", AnonymousVolumeRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
+NODE_FETCH_FILES = Operation(
+    "Node.FetchVolumeFiles", FetchFilesRequest, FilePage, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+READ_FILES = Operation(
+    "ClientVolume.Read", NodeVolumeRequest, FilePage, Kind.READ, served_by="node", needs=_OF_NODE, http=None)
+READ_ARCHIVE = Operation(
+    "ClientVolume.Export", NodeVolumeRequest, Empty, Kind.READ, served_by="node", is_stream=True,
+    needs=_OF_NODE, http=None)
+WRITE_ARCHIVE = Operation(
+    "ClientVolume.Import", NodeVolumeRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
+    needs=_OF_NODE, http=None)

@@ -1,0 +1,155 @@
+"""Follows a move, restore or backup of a volume to its end."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
+from daemon.cli.session import Session
+from daemon.cli.text import clean, short
+from daemon.cli.views.volumes import STEPS, amount
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable
+from daemon.model.node import Node
+from daemon.model.volume import BACKUP, MOVE, DynamicVolume
+
+#: how long the servers may be unreachable, as during an election.
+_OUTAGE_S = 60.0
+
+
+class Meter:
+    """Progress on stderr: one line that changes on a terminal, and a line every few seconds otherwise."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._interval_s = 0.25 if self._is_terminal else 5.0
+        self._due_s = time.monotonic() + self._interval_s
+
+    def __enter__(self) -> Meter:
+        return self
+
+    def __exit__(self, *about: object) -> None:
+        self.clear()
+
+    def show(self, text: str) -> None:
+        if text and time.monotonic() >= self._due_s:
+            self._due_s = time.monotonic() + self._interval_s
+            print(
+                f"\r\x1b[K    {text}" if self._is_terminal else f"    {text}\n",
+                end="",
+                file=sys.stderr,
+                flush=True,
+            )
+
+    def clear(self) -> None:
+        if self._is_terminal:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+
+
+class DrainMoves:
+    """What a drain with `move_volumes` does with the volumes of its node."""
+
+    def __init__(self, session: Session, node_id: str) -> None:
+        self._session = session
+        self._node_id = node_id
+        self._said: dict[str, str] = {}
+        self._began_ns: int | None = None
+        self._due_s = 0.0
+
+    def news(self, node: Node) -> Iterator[str]:
+        """The messages since the last call."""
+        if node.drain_strategy is not None and node.drain_strategy.move_volumes:
+            self._began_ns = node.drain_strategy.started_at_ns
+        if self._began_ns is None:
+            return
+        with suppress(PermissionDenied, NotFound):
+            for volume in [
+                each for page in self._session.pages(VOLUME_LIST, namespace="*") for each in page.volumes
+            ]:
+                if not volume.copy_of and (volume.node_id == node.id or volume.id in self._said):
+                    text = self._text(volume, self._began_ns, has_ended=node.drain_strategy is None)
+                    if text != self._said.get(volume.id, "") or (
+                        volume.step and time.monotonic() > self._due_s
+                    ):
+                        self._due_s = time.monotonic() + 10
+                        found = self._session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace)
+                        yield clean(f'Volume "{volume.name}": {text or "waiting"} {amount(found)}'.strip())
+                    self._said[volume.id] = text
+
+    def _text(self, volume: DynamicVolume, began_ns: int, *, has_ended: bool) -> str:
+        last = volume.operation
+        if volume.node_id != self._node_id:
+            return f"moved to node {short(volume.node_id)}"
+        if volume.step or has_ended:
+            return STEPS[volume.step] if volume.step else "stays on the node"
+        if last and last.kind == MOVE and last.error and last.modify_time_ns >= began_ns:
+            return f"the move failed, and is retried in five minutes: {last.error}"
+        return ""
+
+
+def follow(session: Session, name: str, *, detach: bool) -> None:
+    """Follow the operation that has just begun. Raises: Conflict, if it fails."""
+    found, shown = _changed(session, name, 0), None
+    volume, first = found.volume, found.volume.operation
+    assert first is not None
+    what = f'{first.kind} of volume "{volume.name}"'
+    if detach:
+        session.console.line(f"The {what} has begun; `encamp volume status {name}` shows its progress.")
+        return
+    if found.companions:
+        session.console.progress([f"These volumes move with it: {', '.join(found.companions)}"])
+    with Meter() as meter:
+        try:
+            while (
+                (operation := found.volume.operation)
+                and operation.id == first.id
+                and (step := found.volume.step)
+            ):
+                if step != shown:
+                    meter.clear()
+                    session.console.progress([f"==> {STEPS[shown := step].capitalize()}"])
+                meter.show(amount(found))
+                found = _changed(session, volume.id, found.index)
+        except KeyboardInterrupt:
+            session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` ends it.")
+            raise
+    if operation is None or operation.id != first.id:
+        raise Conflict(
+            f"the result of the {what} is unknown, because another operation has followed it; see `encamp volume "
+            f"status {name}`"
+        )
+    if operation.error:
+        raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
+    session.console.lines(_result(found))
+
+
+def _result(found: VolumeResponse) -> list[str]:
+    volume, operation = found.volume, found.volume.operation
+    assert operation is not None
+    if operation.kind == BACKUP:
+        snapshots = found.repository.snapshots if found.repository else {}
+        return [
+            f'Stored snapshot {max(snapshots, key=snapshots.__getitem__, default="")} of volume "{volume.name}".'
+        ]
+    done = "has moved to" if operation.kind == MOVE else "is restored on"
+    return [
+        f'Volume "{volume.name}" {done} node {short(volume.node_id)}, at {clean(volume.host_path)}.',
+        *(f"`encamp job status {clean(each)}` shows the job starting there." for each in operation.jobs),
+        *(f"The earlier data stays until `encamp volume delete {each}`." for each in found.superseded[-1:]),
+    ]
+
+
+def _changed(session: Session, name: str, index: int) -> VolumeResponse:
+    until_s = time.monotonic() + _OUTAGE_S
+    while True:
+        try:
+            return session.call(
+                VOLUME_GET, id=name, allow_stale=False, min_query_index=index, max_query_time_ns=NS_PER_S // 2
+            )
+        except (Unavailable, NotLeader, DeadlineExceeded):
+            if time.monotonic() > until_s:
+                raise
+            time.sleep(1)

@@ -1,0 +1,109 @@
+"""Backups with restic: where they are stored, when they are taken, and which exist. Pure."""
+
+import re
+
+from daemon.model.acl import Sealed
+from daemon.model.base import NS_PER_S, Wire
+from daemon.model.errors import InvalidInput
+
+#: the attribute of a node that has restic.
+RESTIC_ATTRIBUTE = "encamp.restic"
+#: the keys of `keep`; each is one of restic's `--keep-*` options.
+KEEP_KEYS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
+#: the state lists only the newest snapshots of a repository.
+SNAPSHOTS_LISTED = 200
+_LOCATION = r"/|(local:/|(s3|sftp|rest|b2|azure|gs|swift|rclone):.)"
+#: variables that only select and unlock a storage. Others, such as PATH, would let their author run programs on nodes.
+_CREDENTIAL = r"(AWS|B2|AZURE|GOOGLE|OS|ST|RESTIC_REST|RESTIC_AWS)_[A-Z0-9_]+|RESTIC_CACERT|(HTTPS?|NO)_PROXY"
+#: a credentials file can name a program, too.
+_INDIRECT = r"AWS_.*_FILE|GOOGLE_EXTERNAL_.*"
+
+
+class BackupTarget(Wire, frozen=True, kw_only=True):
+    """A storage location, below which each volume has a restic repository."""
+
+    name: str
+    repository: str = ""
+    #: the path of a variable in the default namespace, whose items are restic's environment.
+    secrets: str = ""
+    #: how often the leader stores the cluster's state there; 0: never.
+    snapshot_interval_ns: int = 0
+    create_index: int = 0
+    modify_index: int = 0
+
+
+class BackupRepository(Wire, frozen=True, kw_only=True):
+    """The repository of one volume in one target or, without a volume, that of the cluster's state.
+
+    The record is never deleted, because its backups cannot be read without the password in `secret`.
+    """
+
+    target: str
+    folder: str
+    namespace: str = ""
+    volume_name: str = ""
+    volume_id: str = ""
+    secret: Sealed | None = None
+    #: snapshot id -> its time of day, as restic has last listed them.
+    snapshots: dict[str, int] = {}
+    #: why the last backup has failed.
+    error: str = ""
+    create_index: int = 0
+    modify_index: int = 0
+
+    @property
+    def key(self) -> str:
+        return f"{self.target}/{self.folder}"
+
+    @property
+    def newest_ns(self) -> int:
+        return max(self.snapshots.values(), default=0)
+
+
+class RepositoryAccess(Wire, frozen=True, kw_only=True):
+    """What restic needs to open a repository."""
+
+    location: str
+    password: str
+    environment: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        """Without the secrets."""
+        return f"RepositoryAccess({self.location})"
+
+
+def check_target(target: BackupTarget) -> None:
+    """Raises: InvalidInput."""
+    location = target.repository
+    if not re.match(_LOCATION, location) or not location.isprintable() or len(location) > 1024:
+        raise InvalidInput(
+            'repository must be an absolute path or a location of restic, such as "s3:https://s3.example/backups"'
+        )
+    if re.search(r"//[^/]*:.*@", location):
+        raise InvalidInput(
+            "repository must not contain a password; store the credentials in a variable, and name it in `secrets`"
+        )
+    if target.snapshot_interval_ns and target.snapshot_interval_ns < 60 * NS_PER_S:
+        raise InvalidInput("snapshot_interval must be at least 1m")
+
+
+def check_credentials(path: str, items: dict[str, str]) -> None:
+    """Raises InvalidInput for an item of the variable that restic must not get."""
+    for name, value in items.items():
+        if not re.fullmatch(_CREDENTIAL, name) or re.fullmatch(_INDIRECT, name) or "\0" in value:
+            raise InvalidInput(
+                f"the variable {path!r} has the item {name[:64]!r}, which is not a storage credential such as "
+                "AWS_ACCESS_KEY_ID; remove it"
+            )
+
+
+def location_of(base: str, folder: str) -> str:
+    """The location of a repository below that of a target."""
+    # these two name a bucket or a remote, and then a path after a second colon
+    is_bare = re.fullmatch(r"(b2|rclone):[^:]+", base)
+    return f"{base}:{folder}" if is_bare else base + ("" if base.endswith((":", "/")) else "/") + folder
+
+
+def state_folder(region: str) -> str:
+    """The folder of the servers' repository. That of a volume has two dots, so they never collide."""
+    return f"servers.{region}"

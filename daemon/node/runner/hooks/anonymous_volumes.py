@@ -1,0 +1,28 @@
+"""The task hook of `keep_anonymous_volumes`.
+
+Theory: only the driver knows whether an image declares a volume. It gets the path of a directory, and creates it if it
+needs it. The node then registers that directory as a dynamic volume, so a group without such data is bound to no node.
+"""
+
+from __future__ import annotations
+
+from daemon.model.volume import anonymous_name
+from daemon.node.runner.hooks.base import Running, TaskHook
+from daemon.node.runner.taskconfig import Start
+
+
+class AnonymousVolumeHook(TaskHook):
+    """Every container has it, because an update in place can set the key."""
+
+    async def prestart(self, start: Start) -> None:
+        """Raises: DriverError, OSError."""
+        placed, volumes = self.context.placed(), self.context.deps.volumes
+        if placed.group.keep_anonymous_volumes:
+            name = anonymous_name(placed.job.id, placed.group.name)
+            known = (await volumes.of(placed.alloc, placed.group)).get(name)
+            start.anonymous_volumes_dir = known.path if known else await volumes.anonymous_path(placed.alloc)
+
+    async def poststart(self, running: Running) -> None:
+        """Register the directory, if the driver has created it."""
+        if (placed := self.context.placed()).group.keep_anonymous_volumes:
+            self.context.deps.volumes.add_anonymous(placed.alloc)

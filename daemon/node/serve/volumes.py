@@ -1,0 +1,97 @@
+"""ClientVolume.*: what servers ask a node about the data of its volumes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+
+from daemon.aio.threads import in_thread
+from daemon.api import catalog as api
+from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, Unavailable
+from daemon.node.volumes.manager import VolumeManager
+from daemon.rpc.dispatch import Call, handles
+from daemon.rpc.stream import Stream
+
+#: how long an import waits for the next part of its archive.
+_SILENCE_S = 600.0
+
+
+class VolumeEndpoints:
+    """The handlers. They import their modules on first use."""
+
+    def __init__(self, manager: Callable[[], VolumeManager]) -> None:
+        self._manager = manager
+
+    @handles(api.READ_FILES)
+    async def read(self, request: api.NodeVolumeRequest, call: Call) -> api.FilePage:
+        """ClientVolume.Read."""
+        from daemon.node.volumes.mirror import answer
+
+        path = await self._manager().path(request.storage_id)
+        try:
+            return await asyncio.to_thread(answer, path, request.query)
+        except (OSError, ValueError) as error:
+            raise Conflict(f"the source node cannot read the volume: {error}") from error
+
+    @handles(api.READ_ARCHIVE)
+    async def export(self, request: api.NodeVolumeRequest, call: Call) -> None:
+        """ClientVolume.Export: frames of raw bytes."""
+        from daemon.fetch.tar_streams import gathered
+        from daemon.node.volumes.archives import export
+
+        path = await self._manager().path(request.storage_id)
+        with _explained("the volume cannot be exported"), closing(export(path, request.path)) as pieces:
+            frames = gathered(pieces)
+            while frame := await in_thread(lambda: next(frames, b"")):
+                await call.stream.send(frame)
+
+    @handles(api.WRITE_ARCHIVE)
+    async def import_(self, request: api.NodeVolumeRequest, call: Call) -> None:
+        """ClientVolume.Import."""
+        from daemon.node.volumes.archives import import_
+
+        loop = asyncio.get_running_loop()
+
+        def unpack(path: str) -> list[str]:
+            frames = iter(lambda: asyncio.run_coroutine_threadsafe(_frame(call.stream), loop).result(), b"")
+            with _explained("nothing was imported"):
+                return import_(path, frames, is_restricted=request.is_restricted)
+
+        async with self._manager().unused(request.storage_id) as path:
+            # a thread of its own: slow callers must not use up the threads that tasks need to start
+            with ThreadPoolExecutor(1, "import") as pool:
+                work = loop.run_in_executor(pool, unpack, path)
+                try:
+                    warnings = await asyncio.shield(work)
+                except asyncio.CancelledError:
+                    call.stream.finish(Unavailable("the import was interrupted"))
+                    while not work.done():
+                        with suppress(asyncio.CancelledError):
+                            await asyncio.wait([work])
+                    work.exception()
+                    raise
+        await call.stream.send("\n".join(warnings).encode())
+
+
+async def _frame(stream: Stream) -> bytes:
+    try:
+        frame = await asyncio.wait_for(stream.recv(), _SILENCE_S)
+    except TimeoutError:
+        raise DeadlineExceeded(f"nothing was imported: no data has arrived for {_SILENCE_S:g} s") from None
+    if frame is None:
+        raise InvalidInput("nothing was imported: the sender has not confirmed the end of the archive")
+    return frame
+
+
+@contextmanager
+def _explained(what: str) -> Iterator[None]:
+    from daemon.fetch.compression import Damaged
+
+    try:
+        yield
+    except Damaged as error:
+        raise InvalidInput(f"{what}: the archive is damaged: {error}") from None
+    except (OSError, ValueError) as error:
+        raise Conflict(f"{what}: {error}") from None

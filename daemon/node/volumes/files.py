@@ -1,0 +1,196 @@
+"""Lists and creates the files of a volume with all their metadata. No link is ever followed. Blocking."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager, suppress
+
+from daemon.api.volume_data import FileEntry
+from daemon.node.disk.transfer import DEPTH_MAX, Names
+from plugins import mounts
+from plugins.folder import Folder, by_descriptor
+
+#: the root of a new file system has it.
+LOST_AND_FOUND = "lost+found"
+#: the directory of an import, before and after its commit.
+IMPORTING, IMPORTED = ".encamp-importing", ".encamp-imported"
+#: labels belong to the policy of one machine.
+_LOCAL_XATTR = b"security.selinux"
+_VANISHED = (FileNotFoundError, NotADirectoryError)
+
+
+def shown(path: Names) -> str:
+    """A path for messages."""
+    return repr(b"/".join(path).decode(errors="replace")[:300] or ".")
+
+
+@contextmanager
+def parent_of(root: Folder, path: Names, *, make: int | None = None) -> Iterator[tuple[Folder, str]]:
+    """The directory that contains a path, and the last name. Raises: ValueError if it leaves `root`; OSError."""
+    if any(each in (b"", b".", b"..") or b"/" in each for each in path):
+        raise ValueError(f"the path {shown(path)} leaves the volume")
+    if len(path) > DEPTH_MAX:
+        raise ValueError(f"the path {shown(path)} is nested more than {DEPTH_MAX} deep")
+    *above, name = [os.fsdecode(each) for each in path] or ["."]
+    with root.reach(above, make=make) as parent:
+        yield parent, name
+
+
+def walk(root: Folder, after: Names | None = None) -> Generator[tuple[Folder, FileEntry]]:
+    """The entries after a path, each with its directory, in the order of their paths. Sockets are left out.
+
+    Raises: OSError, but not for files that vanish meanwhile.
+    """
+    if after is None:
+        yield root, describe(root, ".", ())
+    yield from _below(root, (), after or (), mounts.mount_of(root))
+
+
+def _below(folder: Folder, path: Names, after: Names, mount: str) -> Iterator[tuple[Folder, FileEntry]]:
+    if mounts.mount_of(folder) != mount:
+        raise OSError(errno.EXDEV, f"another file system is mounted at {shown(path)}; unmount it")
+    if len(path) >= DEPTH_MAX:
+        raise OSError(errno.ELOOP, f"directories are nested {DEPTH_MAX} deep at {shown(path)}")
+    first = after[len(path)] if after[: len(path)] == path and len(after) > len(path) else b""
+    for raw in sorted(each for each in map(os.fsencode, folder.names()) if each >= first):
+        name, inner = os.fsdecode(raw), (*path, raw)
+        with suppress(*_VANISHED):
+            entry = describe(folder, name, inner)
+            if inner > after and not stat.S_ISSOCK(entry.mode):
+                yield folder, entry
+            if stat.S_ISDIR(entry.mode):
+                with folder.folder(name) as below:
+                    yield from _below(below, inner, after, mount)
+
+
+def inode_of(facts: os.stat_result) -> str:
+    return f"{facts.st_dev}:{facts.st_ino}"
+
+
+def describe(parent: Folder, name: str, path: Names) -> FileEntry:
+    """Raises: OSError."""
+    facts = parent.look(name)
+    return FileEntry(
+        path=path,
+        mode=facts.st_mode,
+        uid=facts.st_uid,
+        gid=facts.st_gid,
+        size=facts.st_size if stat.S_ISREG(facts.st_mode) else 0,
+        mtime_ns=facts.st_mtime_ns,
+        ctime_ns=facts.st_ctime_ns,
+        inode=inode_of(facts),
+        has_hard_links=facts.st_nlink > 1 and not stat.S_ISDIR(facts.st_mode),
+        link_target=os.readlink(os.fsencode(name), dir_fd=parent.fd) if stat.S_ISLNK(facts.st_mode) else b"",
+        device=facts.st_rdev,
+        xattrs=_xattrs(f"{by_descriptor(parent.fd)}/{name}"),
+    )
+
+
+def _xattrs(path: str) -> dict[bytes, bytes]:
+    try:
+        names = map(os.fsencode, os.listxattr(path, follow_symlinks=False))
+        return {
+            name: os.getxattr(path, name, follow_symlinks=False) for name in names if name != _LOCAL_XATTR
+        }
+    except OSError as error:
+        if error.errno not in (errno.ENOTSUP, errno.ENODATA):
+            raise
+        return {}
+
+
+def open_listed(parent: Folder, name: str, inode: str) -> int | None:
+    """A file descriptor, which the caller closes; None if the name no longer refers to that file."""
+    try:
+        fd = parent.file(name)
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.EINVAL):
+            raise
+        return None
+    if inode_of(os.fstat(fd)) == inode:
+        return fd
+    os.close(fd)
+    return None
+
+
+def create(parent: Folder, name: str, entry: FileEntry) -> None:
+    """Create an empty file of the entry's type, which only the agent can use until `set_metadata`."""
+    if stat.S_ISDIR(entry.mode):
+        os.mkdir(name, 0o700, dir_fd=parent.fd)
+    elif stat.S_ISLNK(entry.mode):
+        os.symlink(entry.link_target, name, dir_fd=parent.fd)
+    elif stat.S_ISREG(entry.mode):
+        os.close(parent.create(name, 0o600))
+    else:
+        os.mknod(name, stat.S_IFMT(entry.mode) | 0o600, entry.device, dir_fd=parent.fd)
+
+
+def link(root: Folder, existing: Names, parent: Folder, name: str) -> None:
+    """Create a hard link."""
+    with parent_of(root, existing) as (source, first):
+        os.link(first, name, src_dir_fd=source.fd, dst_dir_fd=parent.fd, follow_symlinks=False)
+
+
+def set_metadata(parent: Folder, name: str, entry: FileEntry) -> None:
+    """For a file that no task can replace meanwhile. An agent without root keeps its own user as the owner."""
+    if stat.S_IFMT(parent.look(name).st_mode) != stat.S_IFMT(entry.mode):
+        raise ValueError(f"{shown(entry.path)} is listed twice, with different types")
+    # first, because it clears setuid bits and capabilities
+    if os.geteuid() == 0:
+        os.chown(name, entry.uid, entry.gid, dir_fd=parent.fd, follow_symlinks=False)
+    path = f"{by_descriptor(parent.fd)}/{name}"
+    present = _xattrs(path)
+    for key in present.keys() - entry.xattrs.keys():
+        os.removexattr(path, key, follow_symlinks=False)
+    for key, value in entry.xattrs.items() - present.items():
+        try:
+            if key != _LOCAL_XATTR:
+                os.setxattr(path, key, value, follow_symlinks=False)
+        except OSError as error:
+            why = f"the extended attribute {shown((key,))} of {shown(entry.path)} cannot be set: {error.strerror}"
+            raise OSError(error.errno, why) from None
+    if not stat.S_ISLNK(entry.mode):
+        os.chmod(name, stat.S_IMODE(entry.mode), dir_fd=parent.fd)
+    os.utime(name, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent.fd, follow_symlinks=False)
+
+
+def write_at(fd: int, data: bytes, offset: int) -> None:
+    """Write all of the data: on a disk that fills up, one call writes only a part."""
+    while data:
+        written = os.pwrite(fd, data, offset)
+        data, offset = data[written:], offset + written
+
+
+def is_empty(root: Folder) -> bool:
+    return not set(root.names()) - {LOST_AND_FOUND}
+
+
+def lift(root: Folder, name: str) -> None:
+    """Move the contents of a directory up into `root`, which also gets its metadata. It can be repeated."""
+    entry = describe(root, name, ())
+    with root.folder(name) as inner:
+        for each in inner.names():
+            mode = inner.look(each).st_mode
+            # only root can move a directory that it may not write to
+            is_locked = os.geteuid() != 0 and stat.S_ISDIR(mode) and not mode & stat.S_IWUSR
+            if is_locked:
+                os.chmod(each, mode | stat.S_IWUSR, dir_fd=inner.fd)
+            os.rename(each, each, src_dir_fd=inner.fd, dst_dir_fd=root.fd)
+            if is_locked:
+                os.chmod(each, mode, dir_fd=root.fd)
+    set_metadata(root, ".", entry)
+    os.rmdir(name, dir_fd=root.fd)
+    os.utime(root.fd, ns=(entry.mtime_ns, entry.mtime_ns))
+    mounts.sync(root)
+
+
+def settle_import(path: str) -> None:
+    """Undo an import that was not committed, or finish one that was."""
+    if os.path.lexists(f"{path}/{IMPORTING}"):
+        with Folder.at(path) as root:
+            root.remove(IMPORTING)
+    if os.path.lexists(f"{path}/{IMPORTED}"):
+        with Folder.at(path) as root:
+            lift(root, IMPORTED)

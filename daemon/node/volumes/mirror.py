@@ -1,0 +1,316 @@
+"""Makes a directory equal to a volume on another node, and transfers only the blocks that differ. Blocking.
+
+Theory: the destination asks, and the source keeps nothing between two requests, so any request can be repeated. A pass
+lists all files. For each one that may have changed, the destination sends the digests of its own blocks, and gets the
+others. A file is skipped only if its inode and ctime are those of an earlier pass: unlike mtime, no program can set
+them. That index is in a temporary SQLite file, so memory does not grow with the volume. An agent that restarts has no
+index, and compares all blocks again.
+
+A write through a memory mapping changes ctime only if the page was clean. So the source flushes its file system before
+a pass, and a ctime counts only if it is older than that.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import sqlite3
+import stat
+import time
+import weakref
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+
+from msgspec.structs import replace
+
+from daemon.api.volume_data import (
+    RANGE_BYTES,
+    RANGES_MAX,
+    FileEntry,
+    FilePage,
+    FileQuery,
+    FileRange,
+    RangeData,
+)
+from daemon.model.base import NS_PER_S, decode, encode
+from daemon.node.disk.transfer import Names
+from daemon.node.volumes import files
+from plugins import mounts
+from plugins.folder import Folder
+
+#: databases change pages of 4 to 16 KB.
+BLOCK_BYTES = 16 * 1024
+#: a page shares its connection with the node's heartbeats.
+PAGE_BYTES = 384 * 1024
+_READ_BYTES = 8 * BLOCK_BYTES
+_DIGEST_BYTES = 16
+_ZEROS = bytes(BLOCK_BYTES)
+#: the coarsest timestamps of a file system.
+TICK_NS = 2 * NS_PER_S
+#: after this time a survey stops counting, and its sizes are too small.
+_SURVEY_S = 15.0
+
+
+def _digest(block: bytes) -> bytes:
+    return hashlib.sha256(block).digest()[:_DIGEST_BYTES]
+
+
+def _blocks(fd: int, part: FileRange) -> Iterator[tuple[int, bytes]]:
+    end = part.offset + part.length
+    for start in range(part.offset, end, _READ_BYTES):
+        data = os.pread(fd, min(_READ_BYTES, end - start), start)
+        for at in range(0, len(data), BLOCK_BYTES):
+            yield start + at, data[at : at + BLOCK_BYTES]
+
+
+# ---- the source ----
+
+
+def answer(path: str, query: FileQuery) -> FilePage:
+    """Raises: OSError; ValueError for a path that leaves the volume."""
+    with Folder.at(path) as root:
+        if query.ranges:
+            return FilePage(ranges=tuple(_differences(root, query.ranges)))
+        page, entries, size = _survey(root) if query.surveys else FilePage(), [], 0
+        with closing(files.walk(root, query.after)) as found:
+            for _, entry in found:
+                entries.append(entry)
+                if (size := size + len(encode(entry))) >= PAGE_BYTES:
+                    break
+        return replace(page, entries=tuple(entries))
+
+
+def _survey(root: Folder) -> FilePage:
+    settled_ns, total, on_disk = time.time_ns() - TICK_NS, 0, 0
+    mounts.sync(root)
+    until_s = time.monotonic() + _SURVEY_S
+    with closing(files.walk(root)) as found:
+        for parent, entry in found:
+            if time.monotonic() > until_s:
+                break
+            with suppress(FileNotFoundError):
+                if entry.size:
+                    facts = parent.look(os.fsdecode(entry.path[-1]))
+                    total += entry.size
+                    on_disk += facts.st_blocks * 512 // max(1, facts.st_nlink)
+    return FilePage(settled_ns=settled_ns, total_bytes=total, disk_bytes=on_disk)
+
+
+def _differences(root: Folder, parts: Iterable[FileRange]) -> Iterator[RangeData]:
+    room = PAGE_BYTES
+    for part in parts:
+        fd = None
+        with (
+            suppress(FileNotFoundError, NotADirectoryError),
+            files.parent_of(root, part.path) as (parent, name),
+        ):
+            fd = files.open_listed(parent, name, part.inode)
+        if fd is None:
+            yield RangeData(length=part.length, is_gone=True)
+            continue
+        blocks, length = [], part.length
+        try:
+            for offset, block in _blocks(fd, part) if part.digests or _has_data(fd, part) else ():
+                at = (offset - part.offset) // BLOCK_BYTES * _DIGEST_BYTES
+                theirs = part.digests[at : at + _DIGEST_BYTES]
+                if _digest(block) != theirs if theirs else not _ZEROS.startswith(block):
+                    blocks.append((offset, block))
+                    if (room := room - len(block)) <= 0:
+                        length = min(length, offset + BLOCK_BYTES - part.offset)
+                        break
+        finally:
+            os.close(fd)
+        yield RangeData(length=length, blocks=tuple(blocks))
+        if room <= 0:
+            return
+
+
+def _has_data(fd: int, part: FileRange) -> bool:
+    """False if the range is a hole."""
+    try:
+        return os.lseek(fd, part.offset, os.SEEK_DATA) < part.offset + part.length
+    except OSError as error:
+        return error.errno != errno.ENXIO
+
+
+# ---- the destination ----
+
+
+def batches(entries: Iterable[FileEntry]) -> Iterator[list[FileRange]]:
+    """The contents of these files, in requests of a bounded size."""
+    batch: list[FileRange] = []
+    size = 0
+    for entry in entries:
+        for offset in range(0, entry.size, RANGE_BYTES):
+            length = min(RANGE_BYTES, entry.size - offset)
+            if len(batch) == RANGES_MAX or size + length > RANGE_BYTES:
+                yield batch
+                batch, size = [], 0
+            batch.append(FileRange(path=entry.path, inode=entry.inode, offset=offset, length=length))
+            size += length
+    if batch:
+        yield batch
+
+
+class Mirror:
+    """A directory that no task can use. Only `with_digests` and `write` may run in several threads at once.
+
+    A pass: `begin`; for each page of entries `prepare`, then `with_digests` and `write`, then `finish`; at last `end`.
+    """
+
+    def __init__(self, path: str) -> None:
+        self._root = Folder.at(path)
+        self._index = sqlite3.connect("", check_same_thread=False)
+        self._index.executescript("""
+            CREATE TABLE files (path BLOB PRIMARY KEY, pass INT, version TEXT, directory BLOB) WITHOUT ROWID;
+            CREATE TABLE inodes (inode TEXT PRIMARY KEY, path BLOB) WITHOUT ROWID;
+        """)
+        # and not by a call: a thread of a cancelled step may still use them
+        for each in (self._index, self._root):
+            weakref.finalize(self, each.close)
+        self._pass = 0
+        self._settled_ns = 0
+        self._gone: set[Names] = set()
+
+    def begin(self, first: FilePage) -> None:
+        """Raises: OSError, if an empty directory has no room for the volume."""
+        disk = os.statvfs(self._root.fd)
+        if files.is_empty(self._root) and (lacking := first.disk_bytes - disk.f_bavail * disk.f_frsize) > 0:
+            raise OSError(
+                errno.ENOSPC, f"the destination needs {(lacking >> 20) + 1} MB more of free disk space"
+            )
+        self._pass, self._settled_ns = self._pass + 1, first.settled_ns
+        self._index.execute("DELETE FROM inodes")
+
+    def prepare(self, entries: Sequence[FileEntry]) -> list[FileEntry]:
+        """Create the entries with their sizes. Returns those that need contents and metadata."""
+        wanted = []
+        for entry in entries:
+            key = b"/".join(entry.path)
+            [version] = self._index.execute(
+                "SELECT version FROM files WHERE path = ?", (key,)
+            ).fetchone() or [""]
+            with files.parent_of(self._root, entry.path) as (parent, name):
+                first = self._first_path(f"theirs {entry.inode}", key) if entry.has_hard_links else key
+                if first != key:
+                    with suppress(FileNotFoundError):
+                        parent.remove(name)
+                    files.link(self._root, tuple(first.split(b"/")), parent, name)
+                    version = ""
+                elif self._make(parent, name, entry, is_known=version == _version(entry)):
+                    wanted.append(entry)
+                    version = ""
+            directory = encode(entry) if stat.S_ISDIR(entry.mode) else None
+            self._index.execute(
+                "REPLACE INTO files VALUES (?, ?, ?, ?)", (key, self._pass, version, directory)
+            )
+        return wanted
+
+    def _first_path(self, inode: str, path: bytes) -> bytes:
+        self._index.execute("INSERT OR IGNORE INTO inodes VALUES (?, ?)", (inode, path))
+        return bytes(self._index.execute("SELECT path FROM inodes WHERE inode = ?", (inode,)).fetchone()[0])
+
+    def _make(self, parent: Folder, name: str, entry: FileEntry, *, is_known: bool) -> bool:
+        key, is_directory, is_regular = (
+            b"/".join(entry.path),
+            stat.S_ISDIR(entry.mode),
+            stat.S_ISREG(entry.mode),
+        )
+        try:
+            facts = parent.look(name)
+        except FileNotFoundError:
+            files.create(parent, name, entry)
+        else:
+            # two names of one file here may be two files at the source by now
+            is_shared = (
+                is_regular and facts.st_nlink > 1 and self._first_path(f"ours {facts.st_ino}", key) != key
+            )
+            if (
+                is_shared
+                or stat.S_IFMT(facts.st_mode) != stat.S_IFMT(entry.mode)
+                or not (is_directory or is_regular)
+            ):
+                parent.remove(name)
+                files.create(parent, name, entry)
+            elif is_regular and is_known:
+                return False
+            else:
+                os.chmod(name, 0o700, dir_fd=parent.fd)
+        if is_regular:
+            with open(parent.file(name, os.O_WRONLY), "wb", buffering=0) as file:
+                file.truncate(entry.size)
+        return not is_directory
+
+    def with_digests(self, parts: Sequence[FileRange]) -> list[FileRange]:
+        """The ranges with the digests of what this directory has."""
+        found = []
+        for part in parts:
+            with (
+                files.parent_of(self._root, part.path) as (parent, name),
+                open(parent.file(name), "rb", buffering=0) as file,
+            ):
+                blocks = _blocks(file.fileno(), part) if _has_data(file.fileno(), part) else ()
+                found.append(replace(part, digests=b"".join(_digest(block) for _, block in blocks)))
+        return found
+
+    def write(self, parts: Sequence[FileRange], answers: Sequence[RangeData]) -> list[FileRange]:
+        """Write the blocks of a response. Returns the ranges that it has not covered."""
+        if not answers or not all(each.length for each in answers):
+            raise ValueError("the source has sent an empty response")
+        rest = []
+        for part, data in zip(parts, answers, strict=False):
+            if data.is_gone:
+                self._gone.add(part.path)
+            with (
+                files.parent_of(self._root, part.path) as (parent, name),
+                open(parent.file(name, os.O_WRONLY), "wb", buffering=0) as file,
+            ):
+                for offset, block in data.blocks:
+                    files.write_at(file.fileno(), block, offset)
+            if data.length < part.length:
+                digests = part.digests[data.length // BLOCK_BYTES * _DIGEST_BYTES :]
+                rest.append(
+                    replace(
+                        part,
+                        offset=part.offset + data.length,
+                        length=part.length - data.length,
+                        digests=digests,
+                    )
+                )
+        return [*rest, *parts[len(answers) :]]
+
+    def finish(self, entries: Sequence[FileEntry], *, is_final: bool) -> None:
+        """Set the metadata of what `prepare` has returned. Raises: ValueError, if a final pass has missed a file."""
+        gone, self._gone = self._gone, set()
+        if gone and is_final:
+            raise ValueError(
+                f"{files.shown(min(gone))} has changed although all tasks had stopped; another program uses the volume"
+            )
+        for entry in entries:
+            with files.parent_of(self._root, entry.path) as (parent, name):
+                files.set_metadata(parent, name, entry)
+            if entry.ctime_ns < self._settled_ns and entry.path not in gone:
+                self._index.execute(
+                    "UPDATE files SET version = ? WHERE path = ?", (_version(entry), b"/".join(entry.path))
+                )
+
+    def end(self, *, is_final: bool) -> None:
+        """Remove what the source no longer has, and flush. Directories stay private until the final pass."""
+        self._index.execute("DELETE FROM files WHERE pass != ?", (self._pass,))
+        for key, data in self._index.execute(
+            "SELECT path, directory FROM files WHERE directory NOT NULL ORDER BY path DESC"
+        ):
+            entry = decode(data, FileEntry)
+            with files.parent_of(self._root, entry.path) as (parent, name), parent.folder(name) as folder:
+                for inner in folder.names():
+                    path = (key + b"/" + os.fsencode(inner)).lstrip(b"/")
+                    if not self._index.execute("SELECT 1 FROM files WHERE path = ?", (path,)).fetchone():
+                        folder.remove(inner)
+                if is_final:
+                    files.set_metadata(parent, name, entry)
+        mounts.sync(self._root)
+
+
+def _version(entry: FileEntry) -> str:
+    return f"{entry.inode} {entry.ctime_ns} {entry.size}"

@@ -1,0 +1,41 @@
+"""What the volumes of a node need from the rest of its agent."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from daemon.model.volume import DynamicVolume
+from daemon.node.config import NodeConfig
+from daemon.node.identity import Identity
+from daemon.node.ports import ServerPort
+from daemon.node.runner.taskconfig import Placed
+
+
+class User(Protocol):
+    """The runner of an allocation."""
+
+    placed: Placed
+    done: asyncio.Event
+
+    @property
+    def is_leaving(self) -> bool: ...
+
+    def running(self, task: str) -> tuple[Any, str]:
+        """The runner of a running task, and the driver's id for it. Raises: NotFound, Conflict."""
+
+
+@dataclass(frozen=True)
+class Site:
+    """One for each node agent."""
+
+    config: NodeConfig
+    identity: Identity
+    server: ServerPort
+    #: the allocations of this node that have a volume and have not ended.
+    users: Callable[[DynamicVolume], Sequence[User]]
+    #: few pages are on their way here at a time, so that the responses to heartbeats do not wait behind many.
+    pages: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))
+    backups: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(2))

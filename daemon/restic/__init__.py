@@ -1,0 +1,1 @@
+"""Runs restic, which stores the backups of volumes and of the state."""

@@ -1,0 +1,28 @@
+"""Starts restic with a low priority, so that it ends with the agent: `FOLDER PROGRAM ARGUMENTS...`.
+
+restic opens files by their paths. While it reads FOLDER, a task could replace a directory by a link, and so get the
+node's files into its backup. Therefore restic sees FOLDER through a mount that follows no links.
+Source: mount(2), MS_NOSYMFOLLOW (Linux 5.10).
+"""
+
+import os
+import signal
+import sys
+from contextlib import suppress
+
+from plugins import mounts, syscalls
+
+
+def main(folder: str, *command: str) -> None:
+    syscalls.die_with_parent(signal.SIGINT)  # restic then removes its lock
+    os.nice(10)
+    if folder:
+        # without the right to mount, the agent isolates no task from its files either
+        with suppress(PermissionError):
+            mounts.hide_links(folder)
+        os.chdir(os.path.dirname(folder))
+    os.execv(command[0], command)  # noqa: S606
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,251 @@
+"""The commands of restic that encamp uses, from version 0.14 on.
+
+Theory: secrets reach restic in its environment, never in its arguments. restic retries a storage for a long time, and
+a large backup takes hours, so a command has no overall deadline: it fails when it has read and written nothing for a
+while.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import hmac
+import json
+import os
+import re
+import shutil
+import signal
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import IO, Any
+
+import psutil
+
+from daemon.aio.scope import Scope
+from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict
+from plugins import syscalls
+from plugins.python_command import python_command
+
+#: the file in each snapshot of the servers' repository.
+STATE_FILE = "state.snap"
+#: how long restic may transfer nothing: when it only opens a repository, and otherwise.
+OPEN_S = 45.0
+STALL_S = 600.0
+#: less than this in that time is nothing: retries and progress messages count as transfers, too.
+_STALL_BYTES = 2 * 1024 * 1024
+_LINE_MAX = 64 * 1024 * 1024
+_INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "SSH_AUTH_SOCK", "PYTHONPATH")
+#: restic's exit code after a snapshot without some files.
+_INCOMPLETE = 3
+#: (bytes done, bytes in all).
+Progress = Callable[[int, int], None]
+
+
+class ResticError(Conflict):
+    """A command has failed."""
+
+
+class WrongPassword(ResticError):
+    """No key of the repository has this password."""
+
+
+def state_password(wrapping_key: bytes) -> str:
+    """The password of the servers' repository that follows from a cluster key."""
+    return hmac.new(wrapping_key, b"encamp 1 state backups", "sha256").hexdigest()
+
+
+@dataclass
+class _Run:
+    """The input and the output of one command."""
+
+    #: the directory that it backs up.
+    folder: str = ""
+    stdin: IO[bytes] | None = None
+    stdout: IO[bytes] | None = None
+    stall_s: float = 0.0
+    progress: Progress | None = None
+    #: the last JSON value on stdout that is no progress message.
+    result: Any = None
+    errors: deque[str] = field(default_factory=lambda: deque(maxlen=4))
+    #: why the first file that exists could not be read.
+    unread: str = ""
+
+    def printed(self, line: bytes) -> None:
+        value = _json(line)
+        if isinstance(value, dict) and value.get("message_type") == "status":
+            if self.progress is not None:
+                self.progress(
+                    value.get("bytes_done") or value.get("bytes_restored", 0), value.get("total_bytes", 0)
+                )
+        elif value is not None:
+            self.result = value
+
+    def complained(self, line: bytes) -> None:
+        value, text = _json(line), line.decode(errors="replace")
+        if isinstance(value, dict):
+            detail = (value.get("error") or {}).get("message", "cannot be read")
+            text = value.get("message") or f"{value.get('item')}: {detail}"
+            if self.folder and value.get("during") == "archival" and "no such file" not in text:
+                # a running task may remove a file after restic has listed it, and version 0.14 gives no reason
+                path = Path(self.folder).parent / value.get("item", "")
+                self.unread = self.unread or (text if os.path.lexists(path) else "")
+        # not the frames of a Go stack trace
+        if text.strip() and not re.match(r"\t|github\.com/|golang\.org/|(main|runtime)\.", text):
+            self.errors.append(" ".join(text.removeprefix("Fatal: ").split())[:300])
+
+
+def _json(line: bytes) -> Any:
+    with suppress(ValueError):
+        return json.loads(line)
+    return None
+
+
+class Restic:
+    """One repository. All methods raise ResticError."""
+
+    def __init__(self, access: RepositoryAccess, cache: Path | None = None) -> None:
+        self._access = access
+        self._options = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
+
+    async def prepare(self) -> None:
+        """Create the repository if there is none, and remove the locks of commands that were killed."""
+        above = os.path.dirname(self._access.location.removeprefix("local:"))
+        # restic would create it, and fill the disk on which a share should be mounted
+        if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
+            raise ResticError(
+                f"the directory {above} of the backup target does not exist on this machine; create or mount it"
+            )
+        try:
+            await self._run(_Run(stall_s=OPEN_S), "unlock")
+        except ResticError as error:
+            if not re.search("no such file|does not exist|not found", error.message, re.IGNORECASE):
+                raise
+            await self._run(_Run(stall_s=OPEN_S), "init")
+
+    async def snapshots(self) -> dict[str, int]:
+        """The short ids of the newest snapshots with their times, the oldest first."""
+        listed = await self._run(_Run(stall_s=OPEN_S), "snapshots", "--no-lock") or []
+        found = sorted((datetime.fromisoformat(each["time"]).timestamp(), each["id"][:8]) for each in listed)
+        return {id_: int(time_s * NS_PER_S) for time_s, id_ in found[-SNAPSHOTS_LISTED:]}
+
+    async def back_up(self, folder: str, progress: Progress) -> None:
+        """Store a snapshot with this directory as its only entry. An incomplete snapshot is removed."""
+        run = _Run(folder=folder, progress=progress)
+        summary = await self._run(run, "backup", "--", os.path.basename(folder))
+        if run.unread:
+            await self._run(_Run(), "forget", summary["snapshot_id"])
+            raise ResticError(f"restic could not read all files: {run.unread}")
+
+    async def back_up_file(self, name: str, file: IO[bytes]) -> None:
+        """Store a snapshot with one file."""
+        await self._run(_Run(stdin=file), "backup", "--stdin", "--stdin-filename", name)
+
+    async def restore(self, snapshot: str, folder: str, progress: Progress) -> None:
+        """Write a snapshot into an empty directory. It takes no lock, so the storage may be read-only."""
+        words = "restore", "--no-lock", "--target", folder, snapshot
+        try:
+            await self._run(_Run(progress=progress), *words, "--sparse")
+        except ResticError as error:
+            if "unknown flag" not in error.message:
+                raise
+            await self._run(_Run(), *words)
+
+    async def dump(self, snapshot: str, name: str, file: IO[bytes]) -> None:
+        """Write one file of a snapshot."""
+        await self._run(_Run(stdout=file), "dump", "--no-lock", snapshot, name)
+
+    async def prune(self, keep: Mapping[str, int]) -> None:
+        """Remove the snapshots that no rule keeps, whichever node has taken them. Without rules, all are kept."""
+        if keep:
+            rules = (f"--keep-{name}={count}" for name, count in keep.items())
+            await self._run(_Run(), "forget", "--prune", "--group-by=", *rules)
+
+    async def set_other_passwords(self, passwords: Iterable[str]) -> None:
+        """Let these passwords open the repository too, instead of those of the last call."""
+        wanted = {f"cluster-key-{hashlib.sha256(each.encode()).hexdigest()[:8]}": each for each in passwords}
+        keys = await self._run(_Run(), "key", "list")
+        for name in wanted.keys() - {each["userName"] for each in keys}:
+            with os.fdopen(syscalls.memfd_create("password"), "rb") as file:
+                os.pwrite(file.fileno(), f"{wanted[name]}\n".encode(), 0)
+                await self._run(_Run(stdin=file), "key", "add", "--user", name)
+        for each in keys:
+            if each["userName"].startswith("cluster-key-") and each["userName"] not in wanted:
+                await self._run(_Run(), "key", "remove", each["id"])
+
+    async def _run(self, run: _Run, *words: str) -> Any:
+        access = self._access
+        if (program := shutil.which("restic")) is None:
+            raise ResticError("restic is not installed on this machine; install the package restic")
+        environment = {
+            name: os.environ[name] for name in _INHERITED if name in os.environ
+        } | access.environment
+        environment |= {
+            "RESTIC_REPOSITORY": access.location,
+            "RESTIC_PASSWORD": access.password,
+            "RESTIC_PROGRESS_FPS": "1",
+        }
+        pipe = asyncio.subprocess.PIPE
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *python_command("daemon.restic", run.folder, program, "--json", *self._options, *words),
+                env=environment,
+                stdin=run.stdin or asyncio.subprocess.DEVNULL,
+                stdout=run.stdout or pipe,
+                stderr=pipe,
+                limit=_LINE_MAX,
+                start_new_session=True,
+            )
+        except OSError as error:
+            raise ResticError(f"restic cannot be started: {error}") from error
+        code = await _supervise(process, run)
+        if code == 0 or (code == _INCOMPLETE and run.folder):
+            return run.result
+        why = " ".join(dict.fromkeys(run.errors)) or f"exit code {code}"
+        for secret in (
+            value
+            for name, value in access.environment.items()
+            if value and re.search("KEY|PASS|SAS|SECRET|TOKEN|PROXY", name)
+        ):
+            why = why.replace(secret, "<redacted>")
+        if "wrong password" in why:
+            raise WrongPassword(f"the password does not open the repository {access.location}")
+        raise ResticError(f"restic failed on the repository {access.location}: {why}")
+
+
+async def _supervise(process: asyncio.subprocess.Process, run: _Run) -> int | None:
+    """The exit code; None if the command has stalled. The process has ended in any case."""
+
+    async def read(lines: asyncio.StreamReader | None, take: Callable[[bytes], None]) -> None:
+        while lines is not None and (line := await lines.readline()):
+            take(line)
+
+    stall_s, transferred = run.stall_s or STALL_S, _STALL_BYTES
+    async with Scope("restic") as scope:
+        parts = read(process.stdout, run.printed), read(process.stderr, run.complained), process.wait()
+        tasks: list[asyncio.Task[Any]] = [scope.spawn(each, "restic") for each in parts]
+        try:
+            while (await asyncio.wait(tasks, timeout=stall_s))[1]:
+                before, transferred = transferred, _transferred(process.pid)
+                if transferred < before + _STALL_BYTES:
+                    run.errors.append(f"(no progress for {stall_s:g} s)")
+                    return None
+            return process.returncode
+        finally:
+            for number in (signal.SIGINT, signal.SIGKILL):
+                if process.returncode is None:
+                    with suppress(ProcessLookupError):
+                        os.killpg(process.pid, number)
+                    await asyncio.wait(tasks[-1:], timeout=0.8)
+
+
+def _transferred(pid: int) -> int:
+    with suppress(psutil.Error, OSError):
+        counters = psutil.Process(pid).io_counters()
+        return int(counters.read_chars + counters.write_chars)
+    return 0

@@ -1,0 +1,306 @@
+"""Moves, backups, restores, exports and imports of dynamic host volumes, and what nodes ask for them."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.api.base import Empty, Query
+from daemon.api.operation import Operation
+from daemon.api.resource import payload
+from daemon.jobspec.rules.volumes import VOLUME_ID
+from daemon.model.backup import BackupRepository
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.model.node import Node
+from daemon.model.volume import (
+    BACKUP,
+    MKDIR,
+    MOVE,
+    USUAL_CAPABILITIES,
+    DynamicVolume,
+    Step,
+    anonymous_name,
+)
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.node_secret import authenticate
+from daemon.server.context import ServerContext
+from daemon.server.endpoints.resource import PlainEndpoints
+from daemon.server.leader import Leader
+from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
+from daemon.server.routing.to_node import NodeRouter
+from daemon.server.volumes.moves import require_idle
+from daemon.server.volumes.placement import find_volume, out_of_reach, too_old
+from daemon.server.volumes.repositories import Repositories, choose_snapshot
+from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, VolumesPut
+
+
+class BackupTargetEndpoints(PlainEndpoints):
+    """The handlers of backup targets."""
+
+    async def delete(self, request: api.Write, call: Call) -> Empty:
+        """Raises: Conflict, while a volume names the target."""
+        for each in self._context.state.volumes.all():
+            if each.backup is not None and each.backup.target == payload(request):
+                raise Conflict(
+                    f'volume "{each.name}" in namespace "{each.namespace}" uses this target; change its backup '
+                    f"block first"
+                )
+        return await super().delete(request, call)
+
+
+class VolumeDataEndpoints:
+    """The handlers."""
+
+    def __init__(
+        self,
+        context: ServerContext,
+        leader: Callable[[], Leader],
+        repositories: Repositories,
+        to_node: NodeRouter,
+    ) -> None:
+        self._context = context
+        self._leader = leader
+        self._repositories = repositories
+        self._to_node = to_node
+
+    def _volume(self, request: api.VolumeWrite) -> DynamicVolume:
+        return find_volume(self._context.state, request.namespace, request.id)
+
+    def _node(self, text: str) -> Node | None:
+        """By name as well, because the owner of a volume may not be allowed to list nodes."""
+        named = [each for each in self._context.state.nodes() if each.name == text and not each.lost]
+        return None if not text else named[0] if len(named) == 1 else find(self._context.state, "node", text)
+
+    @handles(api.VOLUME_MOVE)
+    async def move(self, request: api.VolumeMoveRequest, call: Call) -> Empty:
+        """Begin a move. Raises: NotFound, Conflict."""
+        volumes = self._leader().volumes
+        return Empty(
+            index=await volumes.begin(
+                volumes.planner().move(self._volume(request), self._node(request.node_id))
+            )
+        )
+
+    @handles(api.VOLUME_BACKUP)
+    async def back_up(self, request: api.VolumeWrite, call: Call) -> Empty:
+        """Begin a backup. Raises: NotFound, InvalidInput, Conflict."""
+        volume = self._volume(request)
+        for capability in volume.backup.capabilities if volume.backup else ():
+            call.require(capability, volume.namespace)
+        return Empty(index=await self._leader().volumes.back_up(volume))
+
+    @handles(api.VOLUME_RESTORE)
+    async def restore(self, request: api.VolumeRestoreRequest, call: Call) -> Empty:
+        """Begin a restore. Raises: NotFound, InvalidInput, Conflict."""
+        volume, volumes = self._volume(request), self._leader().volumes
+        row = choose_snapshot(self._named(volume.namespace, volume.name, call), volume, request.snapshot)
+        plan = volumes.planner().restore(
+            volume, self._node(request.node_id), row.key, request.snapshot, force=request.force
+        )
+        return Empty(index=await volumes.begin(plan))
+
+    @handles(api.VOLUME_CANCEL)
+    async def cancel(self, request: api.VolumeWrite, call: Call) -> Empty:
+        """End an operation before its switch. Raises: NotFound, Conflict."""
+        volume = self._volume(request)
+        if volume.operation is None or not volume.step:
+            raise Conflict(f'volume "{volume.name}" has no move, restore or backup in progress')
+        if volume.operation.kind != BACKUP:
+            call.require(f"host-volume-{volume.operation.kind}", volume.namespace)
+        return Empty(index=await self._leader().volumes.end_step(volume, None, "it was cancelled"))
+
+    @handles(api.VOLUME_RELEASE)
+    async def release(self, request: api.ReleaseRequest, call: Call) -> Empty:
+        """Remove bindings. Raises: NotFound."""
+        context, key = self._context, (namespace_of(request.namespace), request.job_id)
+        names = sorted({each.volume for each in context.state.volumes.bindings(*key)})
+        if request.volume not in names:
+            known = ", ".join(each or "host paths" for each in names) or "nothing"
+            raise NotFound(
+                f"job {key[1]!r} is not bound to {request.volume or 'host paths'}; it is bound to {known}"
+            )
+        job = context.state.job(*key)
+        command = BindingsRelease(
+            time_ns=context.clock.now_ns(),
+            namespace=key[0],
+            job_id=key[1],
+            volume=request.volume,
+            evaluations=(context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else (),
+        )
+        return Empty(index=(await context.propose(command)).index)
+
+    # ---- repositories ----
+
+    def _visible(self, call: Call) -> list[BackupRepository]:
+        """A namespace does not inherit the backups of an earlier one of its name. Management tokens see all."""
+        state = self._context.state
+
+        def is_own(row: BackupRepository) -> bool:
+            space = state.scopes.namespace(row.namespace)
+            return space is not None and (row.namespace == "default" or space.create_index < row.create_index)
+
+        rows = sorted(state.volumes.repositories.values(), key=lambda row: row.key)
+        return rows if call.rights.has("cluster:manage", "") else list(filter(is_own, rows))
+
+    def _named(self, namespace: str, name: str, call: Call) -> list[BackupRepository]:
+        return [
+            each for each in self._visible(call) if (each.namespace, each.volume_name) == (namespace, name)
+        ]
+
+    @handles(api.REPOSITORY_LIST)
+    async def repositories(self, request: Query, call: Call) -> api.RepositoryListResponse:
+        """The repositories of a namespace, or of all of them (`*`), and those of the servers."""
+        state, is_listed = self._context.state, listed(request, call)
+        check_namespace(state, request, call)
+
+        def read() -> api.RepositoryListResponse:
+            rows = (
+                replace(each, secret=None)
+                for each in self._visible(call)
+                if (not each.namespace or is_listed(each.namespace))
+                and each.volume_name.startswith(request.prefix)
+            )
+            found, token = page(rows, lambda each: each.key, request)
+            index = max(state.table_index("volumes"), 1)
+            return api.RepositoryListResponse(index=index, repositories=tuple(found), next_token=token)
+
+        return await blocking(self._context, request, read, "volumes")
+
+    @handles(api.BACKUP_PASSWORD)
+    async def password(self, request: api.NameWrite, call: Call) -> api.PasswordResponse:
+        """Also for a volume that was deleted. Raises: NotFound."""
+        if not (rows := self._named(namespace_of(request.namespace), request.name, call)):
+            raise NotFound(
+                f"no volume with the name {request.name!r} has backups; `encamp volume backups` lists all"
+            )
+        rows.sort(key=lambda row: row.newest_ns)
+        return api.PasswordResponse(repositories=tuple(map(self._repositories.password, rows)))
+
+    # ---- archives ----
+
+    @handles(api.VOLUME_EXPORT)
+    async def export(self, request: api.VolumeExportRequest, call: Call) -> None:
+        """Pass on the node's archive."""
+        await self._ask_node(api.READ_ARCHIVE, self._volume(request), call, path=request.path)
+
+    @handles(api.VOLUME_IMPORT)
+    async def import_(self, request: api.VolumeWrite, call: Call) -> None:
+        """Pass an archive on to the node."""
+        state, volume = self._context.state, self._volume(request)
+        require_idle(state, volume)
+        if why := state.volumes.in_use(volume):
+            raise Conflict(f'volume "{volume.name}" {why}')
+        space = state.scopes.namespace(volume.namespace)
+        await self._ask_node(api.WRITE_ARCHIVE, volume, call, is_restricted=space is None or space.restricted)
+
+    async def _ask_node(
+        self, operation: Operation[Any, Any], volume: DynamicVolume, call: Call, **fields: Any
+    ) -> Any:
+        node = self._context.state.node(volume.node_id)
+        if why := out_of_reach(self._context.state, volume) or too_old(node):
+            raise Conflict(f'volume "{volume.name}" cannot be reached: {why}')
+        # the node answers this server, and not the caller
+        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
+        request = api.NodeVolumeRequest(id=volume.node_id, storage_id=volume.storage_id, **fields)
+        return await self._to_node.forward(
+            request, dataclasses.replace(call, operation=operation, caller=server, target=node)
+        )
+
+    # ---- for nodes ----
+
+    @handles(api.NODE_FETCH_FILES)
+    async def fetch(self, request: api.FetchFilesRequest, call: Call) -> api.FilePage:
+        """Only for the destination of a move in progress. Raises: PermissionDenied."""
+        await self._context.catch_up(request.state_index)
+        state = self._context.state
+        node = authenticate(state, request.node_id, request.secret_id)
+        volume = state.volumes.get(request.namespace, request.name, request.source_node_id)
+        move = volume.operation if volume is not None and volume.step else None
+        if (
+            volume is None
+            or move is None
+            or (move.id, move.kind, move.target_node_id) != (request.operation_id, MOVE, node.id)
+        ):
+            raise PermissionDenied(f'volume "{request.name}" is not moving to node {node.name}')
+        found: api.FilePage = await self._ask_node(api.READ_FILES, volume, call, query=request.query)
+        return found
+
+    async def _performing(self, request: api.StepReport) -> DynamicVolume:
+        """The record whose current step the node speaks of. Raises: NotFound."""
+        await self._context.read_barrier()
+        node = authenticate(self._context.state, request.node_id, request.secret_id)
+        for each in self._context.state.volumes.in_operation(request.operation_id):
+            if (each.id, each.node_id, each.step_to_perform) == (request.volume_id, node.id, request.step):
+                return each
+        raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
+
+    @handles(api.NODE_BEGIN_STEP)
+    async def begin_step(self, request: api.StepReport, call: Call) -> api.StepGrant:
+        """A node asks before it touches any data: it may know the step from a server that lags behind."""
+        operation = (await self._performing(request)).operation
+        assert operation is not None
+        key = operation.repository if request.step != Step.STOP else ""
+        access = self._repositories.access(self._repositories.get(key)) if key else None
+        return api.StepGrant(index=self._context.state.index, access=access)
+
+    @handles(api.NODE_REPORT_STEP)
+    async def report_step(self, request: api.StepReport, call: Call) -> Empty:
+        """Progress is kept in the leader's memory; only the end of a step is written to the log."""
+        record, volumes = await self._performing(request), self._leader().volumes
+        assert record.operation is not None
+        volumes.progress.setdefault((request.operation_id, request.step), {})[record.id] = (
+            request.done_bytes,
+            request.total_bytes,
+        )
+        if not request.has_ended:
+            return Empty(index=self._context.state.index)
+        if request.snapshots is not None:
+            await self._context.propose(
+                BackupRepositoryUpdate(
+                    time_ns=self._context.clock.now_ns(),
+                    key=record.operation.repository,
+                    snapshots=request.snapshots,
+                    error=request.error if request.step == Step.PRUNE else None,
+                )
+            )
+        return Empty(index=await volumes.end_step(record, request.step, request.error))
+
+    @handles(api.NODE_ADD_VOLUME)
+    async def add_anonymous(self, request: api.AnonymousVolumeRequest, call: Call) -> Empty:
+        """Store the volume in which a node keeps the anonymous volumes of a group. Raises: PermissionDenied."""
+        context, state = self._context, self._context.state
+        await context.read_barrier()
+        node, alloc = authenticate(state, request.node_id, request.secret_id), state.alloc(request.alloc_id)
+        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version) if alloc else None
+        group = job.group(alloc.task_group) if job and alloc and alloc.node_id == node.id else None
+        if (
+            job is None
+            or group is None
+            or not group.keep_anonymous_volumes
+            or not VOLUME_ID.fullmatch(request.directory)
+        ):
+            raise PermissionDenied(
+                f"allocation {request.alloc_id} keeps no anonymous volumes on node {node.name}"
+            )
+        volume = DynamicVolume(
+            id=context.ids.new(),
+            directory=request.directory,
+            name=anonymous_name(job.id, group.name),
+            namespace=job.namespace,
+            node_id=node.id,
+            node_pool=node.node_pool,
+            plugin_id=MKDIR,
+            capabilities=USUAL_CAPABILITIES,
+            revision=1,
+        )
+        if state.volumes.get(*volume.key) is None and all(
+            each.storage_id != request.directory for each in state.volumes.all()
+        ):
+            await context.propose(VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,)))
+        return Empty(index=state.index)

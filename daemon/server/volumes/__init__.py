@@ -1,0 +1,1 @@
+"""Dynamic host volumes on the servers: their placement, moves, backups and restores."""

@@ -1,0 +1,123 @@
+"""The repositories of backups: creates their passwords, and hands out what restic needs to open them."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+from msgspec.structs import replace
+
+from daemon.model.backup import (
+    BackupRepository,
+    BackupTarget,
+    RepositoryAccess,
+    check_credentials,
+    location_of,
+)
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.scopes import DEFAULT
+from daemon.model.volume import DynamicVolume
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.context import ServerContext
+from daemon.state.commands import BackupRepositoryCreate
+from daemon.state.state import State
+
+_TABLE = "backup_repositories"
+
+
+def repository_of(volume: DynamicVolume, target: str) -> BackupRepository:
+    """The record of a volume's repository, without a password."""
+    name = re.sub(r"[^\w-]", "_", volume.name)
+    return BackupRepository(
+        target=target,
+        # one level, because restic's REST server allows only two
+        folder=f"{volume.namespace}.{name}.{volume.id[:8]}",
+        namespace=volume.namespace,
+        volume_name=volume.name,
+        volume_id=volume.id,
+    )
+
+
+def find_target(state: State, name: str) -> BackupTarget:
+    """Raises: InvalidInput."""
+    targets = state.table("backup_targets")
+    target: BackupTarget | None = targets.get(name)
+    if target is None:
+        known = ", ".join(sorted(each.name for each in targets.values())) or "none"
+        raise InvalidInput(
+            f"there is no backup target {name!r} (there are: {known}); `encamp backup-target apply` creates one"
+        )
+    return target
+
+
+def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapshot: str) -> BackupRepository:
+    """The repository to restore from, among those of the volume's name. Raises: NotFound, InvalidInput."""
+    if snapshot and not re.fullmatch("[0-9a-f]{8,64}", snapshot):
+        raise InvalidInput(
+            f"{snapshot[:80]!r} is not a snapshot id; `encamp volume backups {volume.name}` lists them"
+        )
+    own = [each for each in rows if each.volume_id == volume.id]
+    # the list in the state may be older than the repository
+    found = [each for each in rows if snapshot[:8] in each.snapshots] or own
+    if not found:
+        has_others = any(each.snapshots for each in rows)
+        raise NotFound(
+            f'volume "{volume.name}" has no '
+            f"{'such snapshot' if snapshot else 'backups of its own' if has_others else 'backups'}"
+            + (
+                f"; choose one from `encamp volume backups {volume.name}` with -snapshot"
+                if has_others
+                else ""
+            )
+        )
+    return max(found, key=lambda each: (each.newest_ns, each.create_index))
+
+
+class Repositories:
+    """Cheap to make."""
+
+    def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
+        self._context = context
+        self._tokens = tokens
+
+    async def ensure(self, wanted: BackupRepository) -> BackupRepository:
+        """The stored record. A new one gets a password."""
+        context = self._context
+        if wanted.key not in context.state.volumes.repositories:
+            await self._tokens.need_key()
+            secret = self._tokens.encrypter.seal_secret(_TABLE, wanted.key, context.ids.secret(32).hex())
+            command = BackupRepositoryCreate(
+                time_ns=context.clock.now_ns(), repository=replace(wanted, secret=secret)
+            )
+            # in a task of its own: the identity of a client's write belongs to a later entry
+            await asyncio.ensure_future(context.propose(command))
+        return self.get(wanted.key)
+
+    def get(self, key: str) -> BackupRepository:
+        """Raises: NotFound."""
+        if (row := self._context.state.volumes.repositories.get(key)) is None:
+            raise NotFound(f"there is no backup repository {key}")
+        return row
+
+    def password(self, row: BackupRepository) -> RepositoryAccess:
+        """Without the storage's credentials. If the target was deleted, the location is only the folder."""
+        assert row.secret is not None
+        target = self._context.state.table("backup_targets").get(row.target)
+        return RepositoryAccess(
+            location=location_of(target.repository, row.folder) if target else row.folder,
+            password=self._tokens.encrypter.open_secret(_TABLE, row.key, row.secret),
+        )
+
+    def access(self, row: BackupRepository) -> RepositoryAccess:
+        """Raises: InvalidInput, if the target or its variable is missing or wrong."""
+        target, items = find_target(self._context.state, row.target), {}
+        if target.secrets:
+            sealed = self._context.state.variables.get(DEFAULT, target.secrets.strip("/"))
+            if sealed is None:
+                raise InvalidInput(
+                    f"the variable {target.secrets!r} of backup target {target.name!r} does not exist; create it in "
+                    "the default namespace with `encamp var put`"
+                )
+            items = self._tokens.encrypter.open(sealed).items
+            check_credentials(target.secrets, items)
+        return replace(self.password(row), environment=items)

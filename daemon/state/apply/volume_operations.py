@@ -1,0 +1,182 @@
+"""Apply: the steps of moves, restores and backups of dynamic host volumes. Pure.
+
+Theory: every record that takes part in an operation carries it: the volumes, and the copies that will replace them. A
+step ends when all records that perform it have reported. The entry that begins the step `stop` also stops the users,
+and from then on no placement gets the volumes. The entry that ends the last step is the switch: each copy takes the
+name and id of its volume, and the old directory is superseded. A failure before that entry removes only the copies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import STOPPED_FOR_VOLUME
+from daemon.model.enums import DesiredStatus
+from daemon.model.errors import Conflict
+from daemon.model.volume import BACKUP, DELETING, DynamicVolume, Step, VolumeOperation
+from daemon.state.apply.draft import Draft, applies
+from daemon.state.commands import (
+    BackupRepositoryCreate,
+    BackupRepositoryUpdate,
+    VolumeOperationBegin,
+    VolumeStepEnd,
+)
+from daemon.state.quotas import counts_stops
+from daemon.state.volumes import Volumes
+
+
+@applies(VolumeOperationBegin)
+def apply_begin(draft: Draft, command: VolumeOperationBegin) -> None:
+    """Store all records of the operation, unless one has changed since it was planned."""
+    for volume in command.volumes:
+        stored = draft.tables.volumes.get(volume.key)
+        if volume.modify_index != (stored.modify_index if stored is not None else 0):
+            draft.changes.result = Conflict(f'volume "{volume.name}" has changed meanwhile; try again')
+            return
+    for volume in command.volumes:
+        draft.upsert(draft.tables.volumes, volume)
+
+
+@applies(VolumeStepEnd)
+def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
+    """Note that one record has performed a step, or fail the operation."""
+    records = Volumes(draft.tables).in_operation(command.operation_id)
+    if not records or command.step not in (None, records[0].step):
+        draft.drop(command.operation_id, "the operation is not at this step")
+        return
+    was_offline = records[0].is_offline
+    if command.error:
+        fail(draft, records, command.error)
+        concerns_users = was_offline
+    else:
+        records = [
+            each.operating(is_step_done=True) if each.id == command.volume_id else each for each in records
+        ]
+        concerns_users = _advance(draft, records)
+    for evaluation in command.evaluations if concerns_users else ():
+        draft.put_eval(evaluation)
+
+
+def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
+    """Begin the next step if this one is complete. Returns whether the users were stopped, or may start again."""
+    operation, was_offline = records[0].operation, records[0].is_offline
+    assert operation is not None
+    if not any(each.step_to_perform for each in records):
+        steps = operation.steps[1:]
+        is_switch = not steps and operation.kind != BACKUP
+        if is_switch and (taken := _taken_name(draft, records)):
+            fail(draft, records, f'another volume "{taken}" was created on the destination meanwhile')
+            return True
+        # a forced restore has no step for this
+        stopped = _stop_users(draft, records, operation) if is_switch or steps[:1] == (Step.STOP,) else ()
+        jobs = tuple(sorted({*operation.jobs, *stopped}))
+        records = [
+            each.operating(steps=steps, is_step_done=False, jobs=jobs, modify_time_ns=draft.time_ns)
+            for each in records
+        ]
+        if is_switch:
+            _switch(draft, records)
+            return True
+    for each in records:
+        draft.upsert(draft.tables.volumes, each)
+    return was_offline != records[0].is_offline
+
+
+def fail(draft: Draft, records: Sequence[DynamicVolume], error: str) -> None:
+    """End an operation: its volumes can be used again, and its copies are deleted."""
+    for record in records:
+        ended = record.operating(steps=(), error=error, modify_time_ns=draft.time_ns)
+        if record.copy_of:
+            ended = replace(ended, state=DELETING, state_description="", revision=record.revision + 1)
+        draft.upsert(draft.tables.volumes, ended)
+        assert record.operation is not None
+        repository = draft.tables.backup_repositories.get(record.operation.repository)
+        if repository is not None and record.operation.kind == BACKUP:
+            draft.upsert(draft.tables.backup_repositories, replace(repository, error=error))
+
+
+def _taken_name(draft: Draft, records: list[DynamicVolume]) -> str:
+    own = {each.key for each in records}
+    keys = ((each.namespace, each.copy_of, each.node_id) for each in records if each.copy_of)
+    return next((key[1] for key in keys if key not in own and key in draft.tables.volumes), "")
+
+
+def _stop_users(draft: Draft, records: list[DynamicVolume], operation: VolumeOperation) -> set[str]:
+    """Returns the ids of their jobs."""
+    jobs = set()
+    for user in Volumes(draft.tables).users(
+        records, leaving=operation.source_node_id != operation.target_node_id
+    ):
+        jobs.add(user.job_id)
+        if (before := draft.tables.allocs.bare(user.id)) is not None and not before.server_terminal:
+            after = replace(
+                before,
+                desired_status=DesiredStatus.STOP,
+                desired_description=STOPPED_FOR_VOLUME,
+                holds_quota=draft.quotas is not None and counts_stops(draft.tables),
+                modify_index=draft.index,
+                modify_time_ns=draft.time_ns,
+                alloc_modify_index=draft.index,
+            )
+            draft.put_alloc(before, after)
+    return jobs
+
+
+def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
+    table, by_name = draft.tables.volumes, {each.name: each for each in records}
+    for each in records:
+        draft.remove(table, each.key)
+    for copy in (each for each in records if each.copy_of):
+        old = by_name[copy.copy_of]
+        # above both, so that a late report about one directory is never taken for the other
+        revision = max(old.revision, copy.revision) + 1
+        current = replace(
+            copy,
+            id=old.id,
+            name=old.name,
+            copy_of="",
+            backup=old.backup,
+            backup_tried_ns=old.backup_tried_ns,
+            create_index=old.create_index,
+        )
+        superseded = replace(
+            old,
+            id=copy.id,
+            directory=old.storage_id,
+            name=f"{old.name}.replaced-{copy.id[:8]}",
+            copy_of=old.name,
+            superseded_by=f"{copy.host_path} on node {copy.node_id[:8]}",
+            backup=None,
+            operation=None,
+        )
+        for each in (current, superseded):
+            draft.put(table, replace(each, revision=revision, modify_index=draft.index))
+        for row in [each for each in draft.tables.bindings.values() if each.namespace == old.namespace]:
+            moved = tuple(
+                replace(each, node_id=copy.node_id) if each.is_to(old) else each for each in row.bindings
+            )
+            if moved != row.bindings:
+                draft.put(draft.tables.bindings, replace(row, bindings=moved))
+
+
+@applies(BackupRepositoryCreate)
+def apply_repository_create(draft: Draft, command: BackupRepositoryCreate) -> None:
+    """Store a new repository. An existing one keeps its password."""
+    row = command.repository
+    if row.secret is None or row.secret.key_id not in draft.tables.root_keys:
+        draft.changes.result = Conflict(
+            "the key for the repository's password was replaced meanwhile; try again"
+        )
+    elif row.key not in draft.tables.backup_repositories:
+        draft.upsert(draft.tables.backup_repositories, row)
+
+
+@applies(BackupRepositoryUpdate)
+def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> None:
+    """Store the result of a backup, or the snapshots that a restore has seen."""
+    if (row := draft.tables.backup_repositories.get(command.key)) is not None:
+        snapshots = row.snapshots if command.snapshots is None else command.snapshots
+        error = row.error if command.error is None else command.error
+        draft.upsert(draft.tables.backup_repositories, replace(row, snapshots=snapshots, error=error))

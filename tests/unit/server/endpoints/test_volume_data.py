@@ -1,0 +1,319 @@
+"""Bindings, and the steps of moves, backups and restores, with nodes that the test plays."""
+
+import asyncio
+import uuid
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.jobspec.parse import parse_job
+from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.job import VolumeRequest
+from daemon.model.levels import ATTRIBUTE
+from daemon.model.policies import Constraint
+from daemon.model.volume import (
+    USUAL_CAPABILITIES,
+    BackupPolicy,
+    DynamicVolume,
+    Step,
+    VolumeOutcome,
+    plugin_attribute,
+)
+from tests.support.aclkit import ask, token_for
+from tests.support.serverkit import cancelled, make_job, make_node
+
+ATTRIBUTES = {
+    **make_node().attributes,
+    ATTRIBUTE: "4",
+    RESTIC_ATTRIBUTE: "true",
+    plugin_attribute("mkdir"): "1",
+}
+NIGHTLY = BackupPolicy(target="offsite", stop_tasks=True)
+
+
+def using(*names, job="db", count=1, group=None, **asked):
+    volumes = {name: VolumeRequest(name=name, source=name, **asked) for name in names}
+    return make_job(job, count=count, group={"volumes": volumes, **(group or {})})
+
+
+class Site:
+    def __init__(self, kit):
+        self.kit, self.state, self.nodes, self.lost = kit, kit.server.context.state, {}, set()
+
+    async def call(self, operation, **fields):
+        return await self.kit.call(operation, operation.request(**fields))
+
+    async def as_node(self, node_id, operation, **fields):
+        node = next(each for each in self.nodes.values() if each.id == node_id)
+        return await self.call(operation, node_id=node.id, secret_id=node.secret_id, **fields)
+
+    async def beat(self):
+        while True:
+            for name in self.nodes.keys() - self.lost:
+                await self.kit.beat(self.nodes[name])
+            await asyncio.sleep(3)
+
+    async def volume(self, name="pg", node="a", **fields):
+        volume = DynamicVolume(
+            id=str(uuid.uuid4()),
+            name=name,
+            node_id=self.nodes[node].id,
+            plugin_id="mkdir",
+            capabilities=USUAL_CAPABILITIES,
+            **fields,
+        )
+        await self.call(api.VOLUME_PUT, volume=volume, is_new=True)
+        await self.settle()
+        return volume
+
+    async def settle(self):
+        for each in self.state.volumes.all():
+            outcome = VolumeOutcome(revision=each.revision, host_path=f"/{each.storage_id}")
+            await self.as_node(each.node_id, api.NODE_REPORT_VOLUME, id=each.id, outcome=outcome)
+        await self.kit.end_stopped()
+        await asyncio.sleep(1)
+
+    async def report(self, record, operation=api.NODE_REPORT_STEP, **fields):
+        step = {"operation_id": record.operation.id, "volume_id": record.id, "step": record.step}
+        return await self.as_node(record.node_id, operation, **step, has_ended=True, **fields)
+
+    async def perform(self, until=None):
+        """Perform steps. Returns the record whose step is `until`."""
+        while True:
+            await self.settle()
+            record = next((each for each in self.state.volumes.all() if each.step_to_perform), None)
+            if record is None or record.step == until:
+                return record
+            await self.report(record, snapshots={"0123abcd": 5} if record.step == Step.PRUNE else None)
+
+    async def lose(self, name):
+        self.lost.add(name)
+        await asyncio.sleep(40)
+
+    def places(self, job="db"):
+        return [
+            self.state.node(each.node_id).name
+            for each in sorted(self.kit.live(job), key=lambda each: each.name)
+        ]
+
+    def volumes(self):
+        return sorted(
+            (each.copy_of or each.name, self.state.node(each.node_id).name, each.status)
+            for each in self.state.volumes.all()
+        )
+
+
+@pytest.fixture
+async def site(kit):
+    site = Site(kit)
+    for name in "abc":
+        site.nodes[name] = await kit.node(name, attributes=ATTRIBUTES)
+    await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups"))
+    beats = asyncio.create_task(site.beat())
+    yield site
+    await cancelled(beats)
+
+
+@pytest.mark.parametrize("then", ["nothing", "purged", "renamed"])
+async def test_a_job_starts_on_another_volume_only_when_it_is_released(site, then):
+    await site.volume()
+    await site.kit.run_and_settle(job := using("pg"))
+    if then == "purged":
+        await site.kit.purge("db")
+    await site.lose("a")
+    await site.volume(node="b")
+    groups = (replace(job.task_groups[0], name="renamed"),) if then == "renamed" else job.task_groups
+    ended = await site.kit.run_and_settle(replace(job, task_groups=groups))
+    [metric] = ended.failed_tg_allocs.values()
+    assert (
+        not site.places()
+        and '"a"' in metric.suggestions[0]
+        and "volume release db pg" in metric.suggestions[-1]
+    )
+    await site.call(api.VOLUME_RELEASE, job_id="db", volume="pg")
+    await site.settle()
+    assert site.places() == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("said", "places"), [("", []), ("sticky = false", ["b"]), ("read_only = true", ["b"])]
+)
+async def test_a_job_file_can_accept_any_volume_of_the_name(site, said, places):
+    text = (
+        f'job "db" '
+        f'{{\ngroup "g" {{\nvolume "pg" {{\nsource = "pg"\n{said}\n}}\ntask "t" {{ driver = "mock_driver" }}\n}}\n}}'
+    )
+    await site.volume()
+    await site.kit.run_and_settle(using(group={"volumes": parse_job(text).job.task_groups[0].volumes}))
+    await site.volume(node="b")
+    await site.lose("a")
+    assert site.places() == places
+
+
+async def test_each_index_returns_to_its_volume_after_scaling(site):
+    for count, node in enumerate("cab", 1):
+        await site.volume(node=node)
+        await site.kit.run_and_settle(
+            using("pg", count=count, group={"constraints": (Constraint(operand="distinct_hosts"),)})
+        )
+    for count in (0, 1, 3):
+        await site.kit.run_and_settle(using("pg", count=count))
+        await site.settle()
+        assert site.places() == list("cab")[:count]
+
+
+async def test_an_update_in_place_binds_a_group_to_its_node(site):
+    await site.kit.run_and_settle(using())
+    [before] = site.kit.live("db")
+    await site.kit.run_and_settle(using(group={"sticky_node": True}))
+    assert [each.id for each in site.kit.live("db")] == [before.id]
+    await site.lose(*site.places())
+    assert not site.places()
+    await site.call(api.VOLUME_RELEASE, job_id="db")
+    await site.settle()
+    assert site.places()
+
+
+async def test_a_colocated_job_moves_with_all_its_volumes(site):
+    first, _ = await site.volume(), await site.volume("files")
+    groups = (
+        replace(using(*names).task_groups[0], name=f"g{at}")
+        for at, names in enumerate([["pg"], ["files"], []])
+    )
+    await site.kit.run_and_settle(replace(using(), colocate=True, task_groups=tuple(groups)))
+    await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
+    assert await site.perform(Step.COPY) and site.places() == ["a"] * 3
+    assert await site.perform(Step.SYNC) and not site.places()
+    await site.perform()
+    assert site.places() == ["b"] * 3 and all(each.previous_allocation for each in site.kit.live("db"))
+    assert site.volumes() == [
+        (name, *each) for name in ("files", "pg") for each in (("a", "superseded"), ("b", "ready"))
+    ]
+    assert (await site.call(api.VOLUME_GET, id="pg")).volume.id == first.id
+    # the file of the volume still names its first node
+    await site.call(api.VOLUME_PUT, volume=replace(first, backup=NIGHTLY))
+
+
+@pytest.mark.parametrize("step", [Step.COPY, Step.STOP, Step.SYNC])
+@pytest.mark.parametrize("how", ["error", "cancel", "lost"])
+async def test_an_interrupted_move_leaves_the_source_in_use(site, step, how):
+    await site.volume()
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
+    record = await site.perform(step)
+    if how == "error":
+        await site.report(record, error="the disk is full")
+    else:
+        await (site.lose("b") if how == "lost" else site.call(api.VOLUME_CANCEL, id="pg"))
+    with pytest.raises(NotFound):
+        await site.report(record)
+    await site.settle()
+    assert site.places() == ["a"] and site.volumes() == [("pg", "a", "ready")]
+
+
+async def test_a_job_whose_deployment_has_failed_starts_again_after_a_backup(site):
+    await site.volume(backup=NIGHTLY)
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.DEPLOYMENT_FAIL, deployment_id=site.state.latest_deployment("default", "db").id)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    assert await site.perform(Step.OFFLINE_BACKUP) and not site.places()
+    assert await site.perform(Step.PRUNE) and site.places() == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("group", "why"),
+    [
+        ({"constraints": (Constraint(l_target="${node.unique.name}", r_target="a"),)}, "could not run there"),
+        ({"sticky_node": True}, "host paths"),
+    ],
+)
+async def test_a_volume_does_not_move_where_its_job_cannot_follow(site, group, why):
+    await site.volume()
+    await site.kit.run_and_settle(using("pg", group=group))
+    for node in ("b", ""):
+        with pytest.raises(Conflict, match=why):
+            await site.call(api.VOLUME_MOVE, id="pg", node_id=node)
+    with pytest.raises(Conflict, match=why):
+        await site.call(
+            api.NODE_DRAIN, node_id=site.nodes["a"].id, drain_spec=api.DrainSpec(move_volumes=True)
+        )
+
+
+async def test_only_the_destination_of_a_move_may_read_the_volume(site):
+    await site.volume()
+    await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
+    move = (await site.perform(Step.COPY)).operation
+    asked = {
+        "operation_id": move.id,
+        "source_node_id": move.source_node_id,
+        "namespace": "default",
+        "name": "pg",
+    }
+    with pytest.raises(PermissionDenied):
+        await site.as_node(site.nodes["c"].id, api.NODE_FETCH_FILES, query=api.FileQuery(), **asked)
+
+
+async def test_a_forced_restore_keeps_the_old_node_from_using_its_copy(site):
+    await site.volume(backup=NIGHTLY)
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.perform()
+    await site.lose("a")
+    with pytest.raises(Conflict, match="-force"):
+        await site.call(api.VOLUME_RESTORE, id="pg")
+    await site.call(api.VOLUME_RESTORE, id="pg", node_id="c", force=True)
+    await site.perform()
+    site.lost.clear()
+    await asyncio.sleep(10)
+    assert site.places() == ["c"] and site.volumes() == [("pg", "a", "superseded"), ("pg", "c", "ready")]
+    assert [bool(each.backup) for each in site.state.volumes.all()] == [True, False]
+
+
+async def test_a_schedule_begins_backups_and_their_password_outlives_the_volume(site):
+    await site.volume(backup=replace(NIGHTLY, cron="* * * * *"))
+    await asyncio.sleep(61)
+    grant = await site.report(await site.perform(Step.CHECK), api.NODE_BEGIN_STEP)
+    await site.perform()
+    with pytest.raises(Conflict, match="uses this target"):
+        await site.call(api.TARGET_DELETE, name="offsite")
+    await site.lose("a")
+    await asyncio.sleep(121)
+    [row] = (await site.call(api.REPOSITORY_LIST)).repositories
+    assert "is down" in row.error and row.snapshots and row.secret is None
+    await site.call(api.VOLUME_DELETE, id="pg", force=True)
+    assert (await site.call(api.BACKUP_PASSWORD, name="pg")).repositories == (grant.access,)
+    assert grant.access.password.encode() not in b"".join(site.state.snapshot().pieces())
+
+
+@pytest.mark.parametrize("name", ["PATH", "RESTIC_PASSWORD_COMMAND", "AWS_SHARED_CREDENTIALS_FILE"])
+async def test_the_variable_of_a_target_cannot_choose_a_program(site, name):
+    await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/backups", secrets="s3"))
+    await site.call(api.VARIABLE_PUT, path="s3", items={"AWS_ACCESS_KEY_ID": "id", name: "/x"})
+    await site.volume(backup=NIGHTLY)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    with pytest.raises(InvalidInput, match=name):
+        await site.report(await site.perform(Step.CHECK), api.NODE_BEGIN_STEP)
+
+
+async def test_no_shorthand_grants_the_data_and_before_needs_exec(guarded):
+    await guarded.call(
+        api.TARGET_PUT, api.BackupTargetPutRequest(target=BackupTarget(name="t", repository="/b"))
+    )
+    writer = await token_for(
+        guarded, "w", 'namespace "default" {\npolicy = "write"\ncapabilities = ["host-volume-write"]\n}'
+    )
+    for operation in (api.VOLUME_MOVE, api.VOLUME_RESTORE, api.VOLUME_EXPORT, api.VOLUME_IMPORT):
+        with pytest.raises(PermissionDenied):
+            await ask(guarded, operation, writer, stream=object() if operation.is_stream else None, id="pg")
+    creator = await token_for(guarded, "c", 'namespace "default" { capabilities = ["host-volume-create"] }')
+    volume = DynamicVolume(
+        id=str(uuid.uuid4()),
+        name="pg",
+        node_id="",
+        plugin_id="mkdir",
+        backup=BackupPolicy(target="t", before="dump"),
+    )
+    with pytest.raises(PermissionDenied, match="alloc-exec"):
+        await ask(guarded, api.VOLUME_PUT, creator, volume=volume, is_new=True)
