@@ -420,7 +420,7 @@ def test_capabilities(
             {},
             "driver_config",
         ),
-        ({"volumes": ["local/a:/local"]}, {}, "two mounts have the same path in the container: /local"),
+        ({"volumes": ["local/a:/x", "local/b:/x/"]}, {}, "two mounts have the same path in the container: /x"),
         ({"ports": ["nope"]}, {}, "port 'nope' is not in the network block.*db, http"),
         ({"port_map": {"nope": 1}}, {}, "port 'nope'"),
         ({"network_aliases": ["a"]}, {}, "user-defined network"),
