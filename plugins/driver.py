@@ -182,11 +182,16 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
         return self.network.namespace if self.network else ""
 
 
+#: the name of `TaskHandle.port` in a `${...}`.
+IMAGE_PORT = "image.port"
+
+
 class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     """An opaque token with which a restarted agent takes over a running task again.
 
     state: the driver's own data; it must be serialisable as JSON.
     ip: the task's own address, if it has one that other programs can reach.
+    port: the lowest TCP port that its image exposes, which its services get as `${image.port}`; 0: none.
     """
 
     driver: str
@@ -194,6 +199,7 @@ class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     version: int = 1
     state: dict[str, Any] = {}
     ip: str = ""
+    port: int = 0
 
 
 class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
@@ -332,6 +338,13 @@ class Driver(ABC):
     async def stats(self, task_id: str) -> TaskStats:
         """Current resource usage. Raises TaskNotFound."""
         raise DriverError(f"driver {self.name!r} does not report the resource usage of its tasks")
+
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
+        """Get an image before an update needs it. Returns whether this task runs another one. Raises: DriverError.
+
+        `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "".
+        """
+        raise DriverError(f"the driver {self.name!r} has no images")
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of the task's image does not pass; "" if it does, or if there is none."""

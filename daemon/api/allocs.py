@@ -78,6 +78,27 @@ class AllocRestartRequest(Write, frozen=True, kw_only=True):
     all_tasks: bool = False
 
 
+PULL_SINCE = 4
+
+
+class AllocPullRequest(Write, frozen=True, kw_only=True):
+    """Get an image onto an allocation's node, for the next version of its job. The stream has one frame: `Pulled`."""
+
+    id: str
+    #: the task that will run it, which may be in another group.
+    task: str = ""
+    image: str = ""
+    #: the docker driver's `pull_policy`.
+    policy: str = ""
+
+
+class Pulled(Wire, frozen=True, kw_only=True):
+    """`problem`: why the node has no such image. `is_new`: the allocation's task runs another one."""
+
+    problem: str = ""
+    is_new: bool = False
+
+
 class AllocSignalRequest(Write, frozen=True, kw_only=True):
     """Send a signal to one task, or to all running tasks."""
 
@@ -153,6 +174,9 @@ ALLOC_RESTART = Operation(
 ALLOC_SIGNAL = Operation(
     "Allocations.Signal", AllocSignalRequest, Empty, Kind.AT_MOST_ONCE, served_by="node",
     needs=InNamespace("alloc-lifecycle", of=Target("allocation")), http="PUT /v1/client/allocation/{id}/signal")
+ALLOC_PULL = Operation(
+    "Allocations.PullImage", AllocPullRequest, Empty, Kind.IDEMPOTENT, served_by="node", is_stream=True,
+    needs=InNamespace("register-job", of=Target("allocation")), http=None)
 ALLOC_CHECKS = Operation(
     "Allocations.Checks", IdQuery, AllocChecksResponse, Kind.READ, served_by="node",
     needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/client/allocation/{id}/checks")

@@ -253,7 +253,11 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         "client.gc_parallel_destroys",
         "gc_parallel_destroys must be at least 1",
     )
-    need(client.max_kill_timeout_s >= 0, "client.max_kill_timeout", "max_kill_timeout cannot be negative")
+    need(
+        (client.max_kill_timeout_s or 0) >= 0,
+        "client.max_kill_timeout",
+        "max_kill_timeout cannot be negative",
+    )
     for key in ("cpu_total_compute", "memory_total_mb", "disk_total_mb", "node_max_allocs"):
         need(getattr(client, key) >= 0, f"client.{key}", f"{key} cannot be negative")
     for key, value in (

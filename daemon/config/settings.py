@@ -183,7 +183,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     gc_parallel_destroys: int = 2
     min_dynamic_port: int = 20000
     max_dynamic_port: int = 32000
-    max_kill_timeout_s: float = 30.0
+    max_kill_timeout_s: float | None = None
     node_max_allocs: int = 0
     disable_remote_exec: bool = False
     cpu_total_compute: int = 0

@@ -15,7 +15,7 @@ from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.scheduler.reconcile.classify import did_its_work
+from daemon.scheduler.reconcile.classify import did_its_work, stays_complete
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
 from daemon.state.state import State
@@ -61,6 +61,7 @@ def unmet(
     if condition == "healthy":
         judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
         ready = [alloc for alloc in ready if _is_healthy(state, group, alloc, judged)]
+    ready = [*ready, *(alloc for alloc in allocs if stays_complete(group, alloc))]
     return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
 
 

@@ -20,6 +20,12 @@ from daemon.model.job import Job, Task, TaskGroup
 
 def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
     """True when the group's allocations of `old_job` cannot continue as they are under `new_job`."""
+    group = new_job.group(group_name)
+    followed = [each.group for each in group.depends_on if each.restart] if group is not None else []
+    return any(_is_changed(old_job, new_job, name) for name in (group_name, *followed))
+
+
+def _is_changed(old_job: Job | None, new_job: Job, group_name: str) -> bool:
     old = old_job.group(group_name) if old_job else None
     new = new_job.group(group_name)
     if old is None or new is None or old_job is None or len(old.tasks) != len(new.tasks):

@@ -1,5 +1,7 @@
 """`depends_on`: what must hold before a group gets new allocations. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 
 CONDITIONS = ("started", "healthy", "complete")
@@ -7,6 +9,8 @@ CONDITIONS = ("started", "healthy", "complete")
 
 class Dependency(Wire, frozen=True, kw_only=True):
     """A condition on another group, or on a job of the same namespace."""
+
+    newer: ClassVar[dict[str, int]] = {"restart": 4}
 
     #: "": this job.
     job: str = ""
@@ -16,3 +20,5 @@ class Dependency(Wire, frozen=True, kw_only=True):
     condition: str = ""
     #: 0: no limit.
     timeout_ns: int = 0
+    #: an update that replaces the other group replaces this one, too.
+    restart: bool = False

@@ -35,6 +35,8 @@ from daemon.model.vault import Vault
 
 #: a task gets at least this long to end.
 _KILL_MIN_NS = 5_000_000_000
+#: and at most this long, on a node that sets no `max_kill_timeout`.
+KILL_TIMEOUT_MAX_S = 30
 
 
 class VolumeMount(Wire, frozen=True, kw_only=True):
@@ -135,6 +137,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "scaling_policies": 2,
         "vault": 3,
         "csi_plugin_config": 3,
+        "full_kill_timeout": 4,
     }
 
     name: str
@@ -167,6 +170,8 @@ class Task(Wire, frozen=True, kw_only=True):
     scaling_policies: tuple[TaskScaling, ...] = ()
     vault: Vault | None = None
     csi_plugin_config: CSIPluginConfig | None = None
+    #: not in Nomad: only a `max_kill_timeout` that the operator has set limits its kill timeout.
+    full_kill_timeout: bool = False
 
 
 class JobLink(Wire, frozen=True, kw_only=True):
@@ -195,7 +200,7 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
     newer: ClassVar[dict[str, int]] = {"services": 2, "depends_on": 3, "once": 3} | dict.fromkeys(
-        ("sticky_node", "keep_anonymous_volumes"), 4
+        ("sticky_node", "keep_anonymous_volumes", "may_complete"), 4
     )
 
     name: str
@@ -227,6 +232,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     depends_on: tuple[Dependency, ...] = ()
     #: not in Nomad, in a service job: its allocations end, and run again only when the group changes.
     once: bool = False
+    #: not in Nomad, in a service job: an allocation may end, and runs again when the job is submitted again.
+    may_complete: bool = False
 
     @property
     def stop_limit_ns(self) -> int:

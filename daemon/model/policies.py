@@ -154,5 +154,9 @@ class LogRotation(Wire, frozen=True, kw_only=True):
 class Lifecycle(Wire, frozen=True, kw_only=True):
     """When a task runs, relative to the main tasks."""
 
+    newer: ClassVar[dict[str, int]] = {"wait_for_checks": 4}
+
     hook: str
     sidecar: bool = False
+    #: not in Nomad, for poststart: the checks of the group and of its main tasks must pass first.
+    wait_for_checks: bool = False

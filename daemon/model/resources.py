@@ -10,7 +10,7 @@ class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
     number)."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4}
 
     label: str
     value: int = 0
@@ -19,6 +19,17 @@ class Port(Wire, frozen=True, kw_only=True):
     ignore_collision: bool = False
     #: not in Nomad: it answers only at 127.0.0.1.
     loopback: bool = False
+    #: not in Nomad: `tcp` or `udp`; "": it is mapped for both.
+    protocol: str = ""
+
+
+class Segment(Wire, frozen=True, kw_only=True):
+    """A part of a node's bridge that only its members reach. Its name belongs to the job's namespace."""
+
+    name: str
+    aliases: tuple[str, ...] = ()
+    #: it does not lead out of the node.
+    internal: bool = False
 
 
 class DNSConfig(Wire, frozen=True, kw_only=True):
@@ -42,7 +53,7 @@ class CNIConfig(Wire, frozen=True, kw_only=True):
 class Network(Wire, frozen=True, kw_only=True):
     """The network that a group requests. Static ports are reserved, the others are dynamic."""
 
-    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2, "aliases": 3}
+    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2, "aliases": 3, "segments": 4}
 
     mode: str = "host"
     hostname: str = ""
@@ -53,6 +64,8 @@ class Network(Wire, frozen=True, kw_only=True):
     cni: CNIConfig | None = None
     #: not in Nomad: names of the group that only its own job resolves, in lower case.
     aliases: tuple[str, ...] = ()
+    #: not in Nomad.
+    segments: tuple[Segment, ...] = ()
 
     @property
     def is_own(self) -> bool:
@@ -83,7 +96,7 @@ class Resources(Wire, frozen=True, kw_only=True):
 class AllocatedPort(Wire, frozen=True, kw_only=True):
     """A port of an allocation. Only a port that is not `static` may get another number."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4}
 
     label: str
     value: int
@@ -91,8 +104,9 @@ class AllocatedPort(Wire, frozen=True, kw_only=True):
     host_ip: str = ""
     static: bool = False
     ignore_collision: bool = False
-    #: as in `Port`. Only the node sets it, when it maps the port.
+    #: as in `Port`. Only the node sets these, when it maps the port.
     loopback: bool = False
+    protocol: str = ""
 
 
 class AllocatedDevice(Wire, frozen=True, kw_only=True):

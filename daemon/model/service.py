@@ -40,7 +40,7 @@ class Check(Wire, frozen=True, kw_only=True):
             "from_image",
         ),
         3,
-    )
+    ) | {"start_period_ns": 4, "start_interval_ns": 4}
 
     name: str = ""
     type: str = ""
@@ -74,6 +74,9 @@ class Check(Wire, frozen=True, kw_only=True):
     expose: bool = False
     #: not in Nomad, for a script: the container's own health check replaces the command.
     from_image: bool = False
+    #: not in Nomad: until it first passes, but at most for this period, it has this interval.
+    start_period_ns: int = 0
+    start_interval_ns: int = 0
 
     @property
     def may_fail(self) -> bool:
@@ -84,7 +87,7 @@ class Check(Wire, frozen=True, kw_only=True):
 class Service(Wire, frozen=True, kw_only=True):
     """A name under which other programs find an address and a port of the allocation."""
 
-    newer: ClassVar[dict[str, int]] = {"connect": 3}
+    newer: ClassVar[dict[str, int]] = {"connect": 3, "alias": 4, "alias_tags": 4}
 
     name: str = ""
     #: a label or a number; "": none.
@@ -104,6 +107,9 @@ class Service(Wire, frozen=True, kw_only=True):
     address_mode: str = "auto"
     checks: tuple[Check, ...] = ()
     connect: Connect | None = None
+    #: not in Nomad: a second name, which counts while no other job registers it.
+    alias: str = ""
+    alias_tags: tuple[str, ...] = ()
 
 
 class Health(StrEnum):
@@ -122,6 +128,8 @@ class Health(StrEnum):
 class ServiceInstance(Wire, frozen=True, kw_only=True):
     """One allocation's address under a service's name. The node says what it is, the servers add whose it is."""
 
+    newer: ClassVar[dict[str, int]] = {"is_alias": 4}
+
     id: str
     service_name: str
     namespace: str = "default"
@@ -138,6 +146,8 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     status: Health = Health.UNCHECKED
     #: as in `Service`.
     nomad_only: bool = False
+    #: its name is the `alias` of its service.
+    is_alias: bool = False
     create_index: int = 0
     modify_index: int = 0
 

@@ -283,7 +283,9 @@ class NodeAgent:
             view=self._view,
             report=self._reporter.put,
             predecessors=self._allocations.predecessors,
-            max_kill_timeout_ns=int(config.client.max_kill_timeout_s * 1e9),
+            max_kill_timeout_ns=None
+            if (most_s := config.client.max_kill_timeout_s) is None
+            else int(most_s * 1e9),
             prober=self._machine.prober,
             watcher=self._watcher,
             vaults=self._vaults,

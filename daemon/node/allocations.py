@@ -11,7 +11,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.job import Job
+from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
 from daemon.model.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
@@ -238,7 +238,9 @@ class Allocations:
             return
         for runner in runners:
             runner.stop("The agent is shutting down", force=True)
-        limit_s = self.deps.max_kill_timeout_ns / NS_PER_S + _END_GRACE_S
+        # the tasks of an allocation may stop one after the other
+        longest_ns = max(sum(task.kill_timeout_ns for task in each.core.spec.tasks) for each in runners)
+        limit_s = max(longest_ns / NS_PER_S, KILL_TIMEOUT_MAX_S) + _END_GRACE_S
         waiting = [asyncio.ensure_future(runner.done.wait()) for runner in runners]
         _, late = await asyncio.wait(waiting, timeout=limit_s)
         for wait in late:

@@ -2,7 +2,7 @@
 
 Theory: the status of a job says only whether the servers still have work with it; a job that fits on no node is
 `running`. Health is derived on each read from counters and indexes that the state keeps anyway, never from the
-allocations themselves, so that its cost does not depend on the size of the job.
+allocations themselves, so that its cost does not depend on the size of the job. Only `may_complete` needs them.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, EvalStatus, JobHealth, JobStatus, JobType
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
+from daemon.scheduler.reconcile.classify import stays_complete
 from daemon.server.context import is_parent, is_system
 from daemon.state.state import State
 
@@ -41,6 +42,14 @@ def counts_of(state: State, job: Job, summary: JobSummary, now_ns: int) -> Count
         unknown += group.unknown
         complete += group.complete
     wanted = 0 if job.stop or is_parent(job) else sum(each.count for each in job.task_groups if not each.once)
+    if (
+        complete
+        and running < wanted
+        and (ending := {each.name: each for each in job.task_groups if each.may_complete})
+    ):
+        # the counters do not tell an allocation that has completed from one that was stopped
+        allocs = (each for each in state.allocs_by_job(*job.key) if each.task_group in ending)
+        wanted = max(running, wanted - sum(stays_complete(ending[each.task_group], each) for each in allocs))
     if wanted and is_system(job):
         # its count is that of each node, and a group may have no node at all
         wanted = max(1, running + queued + starting)
@@ -99,7 +108,9 @@ def _when_nothing_runs(job: Job, counts: Counts, *, has_failed: bool) -> JobHeal
         return JobHealth.PENDING
     if counts.queued:
         return JobHealth.BLOCKED
-    if not any(group.count and not group.once for group in job.task_groups):
+    if not any(group.count and not group.once for group in job.task_groups) or not (
+        counts.wanted or _is_batch(job)
+    ):
         return JobHealth.IDLE
     if counts.unknown:
         return JobHealth.DEGRADED

@@ -63,7 +63,16 @@ class ServiceTable:
         return map(self.of_alloc, self._on_node.get(node_id, ()))
 
     def registered(self, namespace: str, name: str) -> Iterator[ServiceInstance]:
-        """The instances of one service, including those on unreachable nodes."""
+        """The instances of one service, including those on unreachable nodes. Aliases count only if one job has the
+        name."""
+        jobs: set[str] = set()
+        for each in self._all(namespace, name):
+            if each.is_alias and not jobs:
+                jobs = {other.job_id for other in self._all(namespace, name)}
+            if not each.is_alias or len(jobs) == 1:
+                yield each
+
+    def _all(self, namespace: str, name: str) -> Iterator[ServiceInstance]:
         for alloc_id in self._names.get((namespace, name), ()):
             yield from (each for each in self.of_alloc(alloc_id) if each.key == (namespace, name))
 

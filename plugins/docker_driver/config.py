@@ -137,10 +137,29 @@ class Device(_Block, frozen=True, kw_only=True):
 
 
 class HealthChecks(_Block, frozen=True, kw_only=True):
-    """Whether the image's own HEALTHCHECK runs."""
+    """Whether and how often the image's own HEALTHCHECK runs."""
 
     #: Do not run the image's HEALTHCHECK.
     disable: bool = False
+    #: The time between two checks. This key and the following ones default to the image's values.
+    interval: str = ""
+    #: The longest time that a check may take.
+    timeout: str = ""
+    #: How many failures in a row make the container unhealthy.
+    retries: int = 0
+    #: The time after the start in which failures do not count.
+    start_period: str = ""
+    #: The time between two checks in that period; it needs Docker 25.
+    start_interval: str = ""
+
+    def times(self) -> dict[str, str]:
+        """The durations that are set."""
+        keys = ("interval", "timeout", "start_period", "start_interval")
+        return {key: text for key in keys if (text := getattr(self, key))}
+
+    def problems(self) -> Problems:
+        """Durations that cannot be read."""
+        return [each for key, text in self.times().items() for each in _checked(key, text, duration_s)]
 
 
 class DockerConfig(_Block, frozen=True, kw_only=True):
@@ -203,6 +222,9 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
     auth_soft_fail: bool = False
     #: Pull the image before each start, even if the node has it.
     force_pull: bool = False
+    #: `missing` pulls only an image that the node lacks, even `latest`; `always` also pulls for each new allocation,
+    #: but not for a restart; `never` does not pull.
+    pull_policy: str = ""
     #: The longest pull. The default is the agent's `image_pull_timeout`.
     image_pull_timeout: str = ""
     #: Load the image from this archive in the task's `local` directory instead of pulling it.
@@ -229,7 +251,9 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
     group_add: list[str] = []
     #: Limit the task to its `cpu`, even when the node is idle.
     cpu_hard_limit: bool = False
-    #: The period of that limit, in microseconds.
+    #: Limit the task to this many cores, such as 1.5, whatever its `cpu` reserves; 0 means no limit.
+    cpus: float = 0.0
+    #: The period of these limits, in microseconds.
     cpu_cfs_period: int = 100_000
     #: The cores that the container may use, such as `0-2,7`.
     cpuset_cpus: str = ""
@@ -273,6 +297,13 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
             found.append(("image", "must not be empty"))
         if "://" in self.image and not is_interpolated(self.image):
             found.append(("image", f'expected a name such as "redis:7", not an address: {self.image!r}'))
+        if self.pull_policy not in ("", "always", "missing", "never"):
+            found.append(
+                ("pull_policy", f'expected "always", "missing" or "never", found {self.pull_policy!r}')
+            )
+        for key, other in (("pull_policy", "force_pull"), ("cpus", "cpu_hard_limit")):
+            if getattr(self, key) and getattr(self, other):
+                found.append((key, f"cannot be combined with {other}; remove one of them"))
         if self.ports and self.port_map:
             found.append(("port_map", "cannot be combined with ports; set `to` in the network block"))
         for label, port in self.port_map.items():
@@ -280,7 +311,7 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
                 found.append((f"port_map.{label}", f"expected a port from 1 to 65535, found {port}"))
         if self.image_pull_timeout and not is_interpolated(self.image_pull_timeout):
             found += _checked("image_pull_timeout", self.image_pull_timeout, duration_s)
-        for key in ("pids_limit", "memory_hard_limit", "shm_size", "container_exists_attempts"):
+        for key in ("pids_limit", "memory_hard_limit", "shm_size", "cpus", "container_exists_attempts"):
             if getattr(self, key) < 0:
                 found.append((key, f"must not be negative, found {getattr(self, key)}"))
         if not 1_000 <= self.cpu_cfs_period <= 1_000_000:

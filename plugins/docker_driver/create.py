@@ -13,7 +13,7 @@ import os
 import re
 from typing import Any, Final
 
-from plugins.docker_driver.config import DockerConfig, ulimit_pair
+from plugins.docker_driver.config import DockerConfig, HealthChecks, ulimit_pair
 from plugins.docker_driver.mounts import (
     ALLOC_PATH,
     LOCAL_PATH,
@@ -25,6 +25,7 @@ from plugins.docker_driver.mounts import (
 )
 from plugins.docker_driver.permissions import capabilities, check_privileges, refuse, security_options
 from plugins.docker_driver.settings import DockerSettings
+from plugins.docker_driver.units import duration_s
 from plugins.driver import DriverError, Limits, TaskConfig
 
 LABEL_TASK: Final = "encamp.task_id"
@@ -123,11 +124,10 @@ def create_body(
         ("MacAddress", config.mac_address),
         ("Entrypoint", config.entrypoint),
         ("Cmd", _command(config)),
+        ("Healthcheck", config.healthchecks and _healthcheck(config.healthchecks)),
     ):
         if value:
             body[key] = value
-    if config.healthchecks is not None and config.healthchecks.disable:
-        body["Healthcheck"] = {"Test": ["NONE"]}
     endpoint = _endpoint(config)
     is_shared = mode in ("host", "none") or mode.startswith("container:")
     if endpoint and (is_shared or mode in ("bridge", "default")):
@@ -155,6 +155,16 @@ def _check_joining(config: DockerConfig) -> None:
             raise DriverError(
                 f"{name}: the tasks of this group share a network; set hostname and dns in the group's network block"
             )
+
+
+def _healthcheck(checks: HealthChecks) -> dict[str, Any]:
+    """The engine takes from the image what is left out."""
+    if checks.disable:
+        return {"Test": ["NONE"]}
+    times = {
+        key.title().replace("_", ""): int(duration_s(text) * 1e9) for key, text in checks.times().items()
+    }
+    return times | ({"Retries": checks.retries} if checks.retries else {})
 
 
 def _command(config: DockerConfig) -> list[str]:
@@ -363,6 +373,9 @@ def _resources(
         share = limits.cpu_mhz / limits.cpu_total_mhz
         resources["CpuPeriod"] = config.cpu_cfs_period
         resources["CpuQuota"] = max(int(share * cpu_count * config.cpu_cfs_period), MIN_QUOTA_US)
+    elif config.cpus:
+        resources["CpuPeriod"] = config.cpu_cfs_period
+        resources["CpuQuota"] = max(int(config.cpus * config.cpu_cfs_period), MIN_QUOTA_US)
     pids = config.pids_limit or settings.pids_limit
     if settings.pids_limit and pids > settings.pids_limit:
         raise refuse(f"pids_limit = {pids} is above this node's {settings.pids_limit}", "a higher pids_limit")

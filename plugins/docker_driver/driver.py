@@ -28,7 +28,7 @@ from plugins.docker_driver.create import LABEL_TASK, container_name, joins_alloc
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
-from plugins.docker_driver.facts import attributes, stats_of, unhealthy
+from plugins.docker_driver.facts import attributes, exposed_port, stats_of, unhealthy
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.logpump import LogPump
@@ -60,6 +60,8 @@ REACH_TIMEOUT_S: Final = 10.0
 FINGERPRINT_TIMEOUT_S: Final = 4.5
 _ORPHAN_POLL_S: Final = 0.2
 WRITER_THREADS: Final = 4
+#: how long an image waits for its update, which other pulls and dependencies may delay.
+_PULLED_AHEAD_S: Final = 3600.0
 
 
 class DockerDriver(Driver):
@@ -191,6 +193,7 @@ class DockerDriver(Driver):
             raise
         finally:
             self._starting.discard(task.id)
+        ip, port = await self._address(container_id)
         state = HandleState(
             container_id=container_id,
             name=name,
@@ -199,23 +202,24 @@ class DockerDriver(Driver):
             tty=config.tty,
             logs=task.logs,
             collect_logs=not (task.logs.disabled or self.settings.disable_log_collection),
-            ip=await self._address(container_id),
+            ip=ip,
+            port=port,
             joined=joins_allocation(task, config),
         )
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
 
-    async def _address(self, container_id: str) -> str:
-        """The container's own address; "" when it has none, or has ended already."""
+    async def _address(self, container_id: str) -> tuple[str, int]:
+        """The container's own address, and its lowest exposed port; "" when it has no address, or has ended already."""
         try:
-            found = (await self.engine.inspect(container_id)).get("NetworkSettings", {})
+            container = await self.engine.inspect(container_id)
         except DriverError:
-            return ""
-        networks = (found.get("Networks") or {}).values()
-        return str(
-            found.get("IPAddress")
-            or next((each["IPAddress"] for each in networks if each.get("IPAddress")), "")
+            return "", 0
+        found = container.get("NetworkSettings", {})
+        networks = (found, *(found.get("Networks") or {}).values())
+        return next((each["IPAddress"] for each in networks if each.get("IPAddress")), ""), exposed_port(
+            container
         )
 
     def _track(self, task_id: str, state: HandleState) -> None:
@@ -239,7 +243,9 @@ class DockerDriver(Driver):
         return self._positions / f"{name}.json"
 
     def _handle(self, task_id: str, state: HandleState) -> TaskHandle:
-        return TaskHandle(driver=self.name, task_id=task_id, state=encode_state(state), ip=state.ip)
+        return TaskHandle(
+            driver=self.name, task_id=task_id, state=encode_state(state), ip=state.ip, port=state.port
+        )
 
     def _report(self, task_id: str, message: str) -> None:
         self.context.emit(DriverEvent(task_id=task_id, message=message))
@@ -406,6 +412,13 @@ class DockerDriver(Driver):
         sample = await self.engine.call(lambda client: client.stats(container, stream=False, one_shot=True))
         found = stats_of(sample, tracked.cpu, time.monotonic_ns())
         return msgspec.structs.replace(found, timestamp_ns=time.time_ns())
+
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
+        """The task's events show the progress."""
+        config, user = decode(DockerConfig, {"image": image, "pull_policy": policy}), f"update of {task_id}"
+        image_id = await self.launcher.pull(task_id, config, namespace, force=policy == "always", user=user)
+        self.images.release(image_id, user, _PULLED_AHEAD_S)
+        return task_id in self._tasks and self._tasks[task_id].state.image_id != image_id
 
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""

@@ -134,3 +134,9 @@ def unhealthy(container: dict[str, Any]) -> str:
         return ""
     last = (health.get("Log") or [{}])[-1].get("Output") or ""
     return f"the image's HEALTHCHECK is {health['Status']}. {last}".strip()
+
+
+def exposed_port(inspected: dict[str, Any]) -> int:
+    """The lowest TCP port that an image or a container exposes; 0: none."""
+    ports = (each.removesuffix("/tcp") for each in (inspected.get("Config") or {}).get("ExposedPorts") or ())
+    return min((int(each) for each in ports if each.isdecimal()), default=0)

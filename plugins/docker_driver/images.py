@@ -78,6 +78,7 @@ class Images:
         force: bool,
         auth: Callable[[], Awaitable[str]],
         is_loaded: bool = False,
+        may_pull: bool = True,
         namespace: str = "",
         timeout_s: float,
         activity_timeout_s: float,
@@ -93,6 +94,12 @@ class Images:
         is_foreign = bool(namespace) and namespace not in self._readers.get(found, ())
         wants_newest = force or split_image(name)[1] == DEFAULT_TAG
         if not found or is_foreign or (wants_newest and not is_loaded):
+            if not may_pull:
+                whose = " for this restricted namespace" if namespace else ""
+                raise DriverError(
+                    f"the node has no image {full_name(name)}{whose}, and pull_policy is never; load the image "
+                    "there, or change the policy"
+                )
             try:
                 await self._pull_once(name, await auth(), timeout_s, activity_timeout_s, report)
             except DriverError as error:
@@ -152,14 +159,14 @@ class Images:
         if timer is not None:
             timer.cancel()
 
-    def release(self, image_id: str, user: str) -> None:
+    def release(self, image_id: str, user: str, least_s: float = 0.0) -> None:
         """A task has ended. The image is removed after the delay, unless another task uses it by then."""
         users = self._users.get(image_id)
         if users is not None:
             users.discard(user)
             if not users:
                 del self._users[image_id]
-                self._schedule(image_id, self.delay_s)
+                self._schedule(image_id, max(self.delay_s, least_s))
 
     def schedule_unused(self) -> None:
         """After a restart: remove images that were pulled before, unless a task uses them in time."""
@@ -263,5 +270,5 @@ class Images:
 
 def _use_local(name: str, force: bool) -> str:
     """What to do when a local image exists but is not used."""
-    way = "without force_pull" if force else f"with a tag other than {DEFAULT_TAG}"
+    way = "without force_pull or pull_policy always" if force else f"with a tag other than {DEFAULT_TAG}"
     return f"The image is on this node: {way} it would be used as it is"

@@ -16,12 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final, TypeVar
 
+from msgspec.structs import replace
+
 from plugins.docker_driver import auth
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.facts import start_error
+from plugins.docker_driver.facts import exposed_port, start_error
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.mounts import keep_anonymous
 from plugins.docker_driver.pause_container import PauseContainers
@@ -29,7 +31,7 @@ from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import EngineError, line_error
 from plugins.docker_driver.units import duration_s
-from plugins.driver import DriverError, TaskConfig
+from plugins.driver import IMAGE_PORT, DriverError, TaskConfig
 from plugins.folder import Folder
 
 #: how long a removal may take, with the kill before it.
@@ -103,20 +105,41 @@ class Launcher:
         """The id of the task's image: loaded from a file, local, or pulled."""
         if config.load:
             await self._load(task, config.load)
+        is_due = config.pull_policy == "always" and task.id.endswith("/1")
+        return await self.pull(
+            task.id, config, task.namespace if task.restricted else "", force=config.force_pull or is_due
+        )
+
+    async def pull(
+        self, task_id: str, config: DockerConfig, namespace: str, *, force: bool, user: str = ""
+    ) -> str:
+        """The id of an image, which is held for `user`, or else for the task. `namespace`: see `Images.ensure`."""
         pull_timeout = config.image_pull_timeout or self.settings.image_pull_timeout
         return await self.images.ensure(
             config.image,
-            user=task.id,
-            namespace=task.namespace if task.restricted else "",
-            force=config.force_pull and not config.load,
-            is_loaded=bool(config.load) or not (self.renews_latest or config.force_pull),
-            auth=lambda: self._credentials(task, config),
+            user=user or task_id,
+            namespace=namespace,
+            force=force and not config.load,
+            is_loaded=bool(config.load) or not (force or (self.renews_latest and not config.pull_policy)),
+            may_pull=config.pull_policy != "never",
+            auth=lambda: self._credentials(task_id, config),
             timeout_s=duration_s(pull_timeout),
             activity_timeout_s=duration_s(self.settings.pull_activity_timeout),
-            report=lambda message: self.report(task.id, message),
+            report=lambda message: self.report(task_id, message),
         )
 
-    async def _credentials(self, task: TaskConfig, config: DockerConfig) -> str:
+    async def _with_image_port(self, task_id: str, config: DockerConfig, image_id: str) -> DockerConfig:
+        """The node cannot expand this in labels, because the image is pulled after it has done its part."""
+        target = f"${{{IMAGE_PORT}}}"
+        if not any(target in each for each in config.labels.values()):
+            return config
+        if not (port := exposed_port(await self.engine.call(lambda client: client.inspect_image(image_id)))):
+            self.report(task_id, f"The image exposes no TCP port, so {target} has no value; name the port")
+        return replace(
+            config, labels={key: each.replace(target, str(port)) for key, each in config.labels.items()}
+        )
+
+    async def _credentials(self, task_id: str, config: DockerConfig) -> str:
         """The header for a pull; empty: without credentials."""
         try:
             return await self.engine.call(
@@ -125,7 +148,7 @@ class Launcher:
         except auth.AuthError as error:
             if not config.auth_soft_fail:
                 raise
-            self.report(task.id, f"Pulling without credentials (auth_soft_fail): {error.message}")
+            self.report(task_id, f"Pulling without credentials (auth_soft_fail): {error.message}")
             return ""
 
     async def _load(self, task: TaskConfig, file: str) -> None:
@@ -180,6 +203,7 @@ class Launcher:
         self._making.add(name)
         try:
             info = await self.engine.info()
+            config = await self._with_image_port(task.id, config, image_id)
             if self.needs_pause_container and joins_allocation(task, config):
                 await self.pause_containers.ensure(task)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)

@@ -33,6 +33,9 @@ def check_dependencies(job: Job, report: Report) -> None:
         if group.once:
             message = "only a group of a service job can run once; all groups of a batch job do"
             report.below(step("group", group.name)).need(job.type is JobType.SERVICE, "once", message)
+        if group.may_complete and (group.once or job.type is not JobType.SERVICE):
+            message = "may_complete is for the groups of a service job that do not run once"
+            report.below(step("group", group.name)).error("may_complete", message)
         for at, each in enumerate(group.depends_on):
             inner = report.below(step("group", group.name), f"depends_on[{at}]")
             inner.need(bool(each.job or each.group), "", "depends_on needs a group or a job", 'group = "db"')
@@ -46,6 +49,9 @@ def _check(job: Job, dependency: Dependency, report: Report) -> None:
     if dependency.condition:
         one_of(report, "condition", dependency.condition, CONDITIONS)
     report.need(dependency.timeout_ns >= 0, "timeout", "timeout cannot be negative")
+    report.need(
+        not (dependency.restart and dependency.job), "restart", "restart follows only a group of this job"
+    )
     if dependency.job or not dependency.group:
         return
     target = job.group(dependency.group)

@@ -198,7 +198,13 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     message = 'requires a network namespace: set mode = "bridge"'
     report.need(own or not network.hostname, "hostname", f"hostname {message}")
     report.need(network.mode == "bridge" or not network.aliases, "aliases", 'aliases require mode = "bridge"')
-    for alias in network.aliases:
+    names = [each.name for each in network.segments]
+    report.need(network.mode == "bridge" or not names, "", 'a segment requires mode = "bridge"')
+    report.need(all(names) and len(set(names)) == len(names), "", "each segment needs a name of its own")
+    if names and all(each.internal for each in network.segments):
+        message = "a group whose segments are all internal cannot have ports"
+        report.need(not (network.reserved_ports or network.dynamic_ports), "", message, "add another segment")
+    for alias in (*network.aliases, *(alias for each in network.segments for alias in each.aliases)):
         advice = "use letters, digits, _ and -, with dots between the parts"
         report.need(ALIAS.fullmatch(alias) is not None, "aliases", f'"{alias}" is not a host name', advice)
     dns = (*network.dns.servers, *network.dns.searches, *network.dns.options) if network.dns else ()
@@ -243,5 +249,8 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
     report.need(not port.loopback or alias in ("", "default"), "loopback", "loopback excludes a host_network")
     good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
     report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')
-    if port.ignore_collision and network.mode != "host":
-        report.error("ignore_collision", 'ignore_collision needs the network mode "host"')
+    if port.protocol:
+        report.need(port.protocol in ("tcp", "udp"), "protocol", 'the protocol must be "tcp" or "udp"')
+        report.need(network.mode == "bridge", "protocol", 'protocol requires mode = "bridge"')
+    elif port.ignore_collision and network.mode != "host":
+        report.error("ignore_collision", 'ignore_collision needs the network mode "host", or a protocol')

@@ -65,6 +65,7 @@ ALLOWED: dict[str, dict[str, Test]] = {
     "docker": {
         **_CONTAINER,
         **_any("work_dir interactive group_add healthchecks dns_servers dns_search_domains dns_options"),
+        **_any("cpus pull_policy"),
         **dict.fromkeys(("mount", "mounts"), _each(_is_tmpfs)),
     },
     "podman": _CONTAINER | _any("working_dir tmpfs dns"),
@@ -210,3 +211,4 @@ def check_service_name(service: Service, report: Report) -> None:
     """The proxies of all nodes connect to the instances with such a name."""
     message = f'a name that ends with "{PROXY_SUFFIX}" is not allowed {_WHERE}'
     report.need(not service.name.lower().endswith(PROXY_SUFFIX), "name", message)
+    report.need(not service.alias.lower().endswith(PROXY_SUFFIX), "alias", message)

@@ -31,6 +31,11 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
     for task in group.tasks:
         inner = report.below(step("task", task.name))
         _check_services(group, task, inner)
+        if task.lifecycle is not None and task.lifecycle.wait_for_checks:
+            of_main = (each for other in group.tasks if other.lifecycle is None for each in other.services)
+            has_checks = any(each.checks for each in (*group.services, *of_main))
+            message = "wait_for_checks needs the hook poststart, and a check in the group or in a main task"
+            inner.need(has_checks and task.lifecycle.hook == "poststart", "lifecycle", message)
         _check_script_tasks(task.services, [task.name], inner)
     waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
     if group.all_services and group.tasks and not waits:
@@ -76,6 +81,9 @@ def check_service(group: TaskGroup, task: Task | None, service: Service, report:
     if not report.defers(service.name) and not SERVICE_NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")
+    if service.alias or service.alias_tags:
+        is_valid = bool(SERVICE_NAME.match(service.alias)) and service.alias != service.name
+        report.need(is_valid, "alias", "alias must be another name, of 1 to 63 letters, digits and dashes")
     if service.address_mode in ALLOC_MODES and "alloc" not in modes:
         message = "this address_mode needs an allocation with its own network namespace"
         report.error(
@@ -144,6 +152,9 @@ def _check_check(
     )
     for key, value in (("interval", check.interval_ns), ("timeout", check.timeout_ns)):
         report.need(value >= SECOND, key, f"a check needs {key}, of at least 1s", f'{key} = "10s"')
+    if check.start_interval_ns or check.start_period_ns:
+        message = "start_interval and start_period need each other, and must be at least 1s"
+        report.need(min(check.start_interval_ns, check.start_period_ns) >= SECOND, "start_interval", message)
     one_of(report, "on_update", check.on_update, _ON_UPDATE)
     for key, count in (
         ("success_before_passing", check.success_before_passing),

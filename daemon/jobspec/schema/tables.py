@@ -57,7 +57,7 @@ from daemon.model.policies import (
     SpreadTarget,
     UpdateStrategy,
 )
-from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources
+from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources, Segment
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Check, CheckRestart, Service
 from daemon.model.template import ChangeScript, Template, TemplateWait
@@ -138,6 +138,7 @@ DEPENDS_ON = job_block("depends_on", Dependency, IN_PLACE,
     Key("condition", "`started`, `healthy` or `complete`.",
         ALLOWED, default="complete for a group that ends, else healthy"),
     Key("timeout", "After this long, the deployment or the batch job fails.", ALLOWED, default="no limit"),
+    Key("restart", "An update that replaces the other group of this job also replaces this one, afterwards.", ALLOWED),
 )
 
 # Policies
@@ -219,7 +220,16 @@ PORT = job_block("port", Port, DESTRUCTIVE, "A port of the node. Tasks get its n
     Key("host_network", "The name of a `host_network` in the agent's configuration, whose address the port uses.",
         ALLOWED, default="the node's address"),
     Key("loopback", "Use the address 127.0.0.1, which only the node's own programs reach.", ALLOWED, own=True),
+    Key("protocol", "Map the port only for `tcp` or for `udp`, with the mode `bridge`.",
+        ALLOWED, default="both", own=True),
     label="label",
+)
+SEGMENT = job_block("segment", Segment, DESTRUCTIVE,
+    "Isolates the group on the node's bridge: it reaches only the groups of its namespace that name the same segment.",
+    Key("aliases", "Further host names by which the members of this segment reach the group.",
+        ALLOWED, update=IN_PLACE),
+    Key("internal", "A group whose segments are all internal cannot reach other machines.", ALLOWED),
+    label="name",
 )
 DNS = job_block("dns", DNSConfig, DESTRUCTIVE,
     "The resolver settings of the tasks. Keys that are left out keep the node's values. raw_exec ignores the block.",
@@ -234,11 +244,11 @@ NETWORK = job_block("network", Network, DESTRUCTIVE, "The network and the ports 
     Key("mode", "`host` shares the node's network; `bridge`, `cni/NAME` and `none` give each allocation its own.",
         LIMITED),
     Key("hostname", "The host name of the tasks, with the modes `bridge` and `cni/NAME`.", ALLOWED),
-    Key("aliases", "Host names by which the job's own allocations reach this group, with the mode `bridge`.",
+    Key("aliases", "Host names by which its job and the members of its segments reach this group, in `bridge` mode.",
         ALLOWED, update=bool, own=True),
     Child("port", PORT, LIMITED, field="reserved_ports", update=frozenset, title="Static Port"),
     Child("port", PORT, field="dynamic_ports", update=frozenset, title="Dynamic Port", hidden=True), Child("dns", DNS),
-    Child("cni", CNI),
+    Child("cni", CNI), Child("segment", SEGMENT, own=True),
 )
 TASK_NETWORK = job_block("task network", None, DESTRUCTIVE,
     "The legacy place for ports. They are moved to the group, with a warning.",
@@ -325,6 +335,9 @@ CHECK = job_block("check", Check, IN_PLACE, "A health check of the service, whic
     Key("body", "The body of the request.", ALLOWED),
     Key("interval", "The time between two checks; at least 1s.", ALLOWED, default="required"),
     Key("timeout", "The longest wait for an answer; at least 1s.", ALLOWED, default="required"),
+    Key("start_interval", "The time between two checks until the first success; at least 1s.",
+        ALLOWED, default="`interval`", own=True),
+    Key("start_period", "How long `start_interval` applies at most.", ALLOWED, own=True),
     Key("tls_skip_verify", "Accept any certificate.", ALLOWED),
     Key("tls_server_name", "The name to ask for, and to expect in the certificate.", ALLOWED, default="the address"),
     Key("expose", "Check a service of the mesh from inside its allocation, at its own port.", ALLOWED),
@@ -355,6 +368,9 @@ SERVICE = job_block("service", Service, IN_PLACE,
     Key("nomad_only", "", ALLOWED, hidden=True, own=True),
     Key("tags", "Strings that clients can filter by.", ALLOWED),
     Key("canary_tags", "The tags of canaries until they are promoted.", ALLOWED, default="`tags`"),
+    Key("alias", "A second name, which resolves as long as no other job of the namespace registers it.",
+        LIMITED, own=True),
+    Key("alias_tags", "The tags under the second name.", ALLOWED, own=True),
     Key("address", "Another address to register.", LIMITED, default="the node's"),
     Key("address_mode",
         "`auto` and `host` register the node's address, `driver` the container's, and `alloc` or `alloc_ipv6` the "
@@ -538,6 +554,8 @@ LOGS = job_block("logs", LogRotation, IN_PLACE, "How much of the task's output t
 )
 LIFECYCLE = job_block("lifecycle", Lifecycle, DESTRUCTIVE, "Runs the task before or after the main tasks.",
     Key("hook", "`prestart`, `poststart` or `poststop`.", ALLOWED),
+    Key("wait_for_checks", "A poststart task starts when the checks of the group and of its main tasks pass.",
+        ALLOWED, own=True),
     Key("sidecar", "Keep the task running for as long as the main tasks run.", ALLOWED),
 )
 DEVICE = job_block("device", DeviceRequest, DESTRUCTIVE,
@@ -561,6 +579,9 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Key("leader", "Stop the other tasks of the allocation when this one exits.", ALLOWED),
     Key("kill_timeout", "The time between `kill_signal` and SIGKILL; the node's `max_kill_timeout` limits it.",
         ALLOWED, update=IN_PLACE),
+    Key("full_kill_timeout",
+        "Lift the limit of 30s on nodes that set no `max_kill_timeout`, unless the namespace is restricted.",
+        ALLOWED, update=IN_PLACE, own=True),
     Key("kill_signal", "The signal that asks the task to stop.",
         ALLOWED, default="depends on the driver", update=IN_PLACE),
     Key("shutdown_delay", "The time between deregistering the task's services and stopping it.",
@@ -598,6 +619,9 @@ GROUP = job_block("group", TaskGroup, IN_PLACE,
     Key("keep_anonymous_volumes",
         "Keep the anonymous volumes of containers, also those that images declare, in the dynamic volume "
         "`JOB.GROUP.anonymous`.", ALLOWED, update=IN_PLACE, own=True),
+    Key("may_complete",
+        "In a service job, an allocation whose tasks exit with 0 is complete. Submitting the job starts the group's "
+        "ended allocations again.", ALLOWED, own=True),
     Key("max_client_disconnect", "The older form of `disconnect.lost_after`.",
         ALLOWED, field="", kind="duration", api="MaxClientDisconnect"),
     Key("stop_after_client_disconnect", "The older form of `disconnect.stop_on_client_after`.",

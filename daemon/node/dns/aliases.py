@@ -1,8 +1,9 @@
-"""Resolves the `aliases` of groups, which only the allocations of the same job can use.
+"""Resolves the `aliases` of groups, which only the allocations of the same job or segment can use.
 
 Theory: the address that a query comes from identifies the allocation, and so the job. A colocated job is entirely on
 this node, so the answer needs no server: it has the allocations' own addresses, at which every port answers. For any
-other job, the answer has the addresses of the group's first service.
+other job, the answer has the addresses of the group's first service. A member of segments resolves the groups
+that share one with it. Its own job's names come first, so another job cannot take them over.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from daemon.node.dns.lookup import Lookup
 from daemon.node.services.loopback import substituted
 
 if TYPE_CHECKING:
+    from daemon.model.job import Job, TaskGroup
+    from daemon.model.resources import Segment
     from daemon.node.runner.alloc_runner import AllocRunner
 
 
@@ -29,6 +32,8 @@ class JobAliases(Wire, frozen=True, kw_only=True):
     is_colocated: bool = False
     #: alias -> addresses for a colocated job, otherwise names of services.
     names: dict[str, tuple[str, ...]] = {}
+    #: the clients cannot reach other machines, so their queries must not either.
+    is_internal: bool = False
 
 
 class Aliases:
@@ -51,14 +56,21 @@ class Aliases:
         for runner in self._runners():
             if (network := runner.placed.network) is not None and not runner.done.is_set():
                 jobs[runner.placed.job.key][network.address] = runner
-        found = (_of_job(own) for own in jobs.values() if not client or client in own)
-        return tuple(each for each in found if each.names)
+        found = []
+        for own in (each for each in jobs.values() if not client or client in each):
+            found.append(_of_job(own))
+            asking = (at for at in own if client in ("", at) and _segments(own[at].placed.group))
+            found += [_of_member(at, own, jobs.values()) for at in asking]
+        return tuple(
+            each for each in found if (each.names or each.is_internal) and client in ("", *each.clients)
+        )
 
     async def find(self, client: str, name: str, substitutes: Mapping[str, str]) -> list[str] | None:
         """The addresses of a name for the allocation at the address `client`; None: its job has no such alias."""
-        job = next((each for each in self.of_jobs(client) if name in each.names), None)
+        known = self.of_jobs(client)
+        job = next((each for each in known if name in each.names), None)
         if job is None:
-            return None
+            return [] if any(each.is_internal for each in known) else None
         if job.is_colocated:
             return list(job.names[name])
         found = [
@@ -73,8 +85,7 @@ class Aliases:
 
 def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
     """`own`: the job's allocations, by their addresses."""
-    # during an update, the newest version knows the names that the others do not know yet
-    job = max((runner.placed.job for runner in own.values()), key=lambda each: each.version)
+    job = _newest(own)
     names: dict[str, tuple[str, ...]] = {}
     for group in job.task_groups:
         for alias in {alias for network in group.networks for alias in network.aliases}:
@@ -87,6 +98,45 @@ def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
             else:
                 more = [service.name for service in group.all_services[:1]]
             names[alias] = (*names.get(alias, ()), *more)
+    clients = tuple(at for at, each in own.items() if not (job.colocate and _segments(each.placed.group)))
     return JobAliases(
-        namespace=job.namespace, job_id=job.id, clients=tuple(own), is_colocated=job.colocate, names=names
+        namespace=job.namespace, job_id=job.id, clients=clients, is_colocated=job.colocate, names=names
     )
+
+
+def _of_member(
+    client: str, own: Mapping[str, AllocRunner], jobs: Iterable[Mapping[str, AllocRunner]]
+) -> JobAliases:
+    """The names in the segments of the allocation at the address `client`."""
+    job, joined = _newest(own), {each.name for each in _segments(own[client].placed.group)}
+
+    def aliases(group: TaskGroup) -> set[str]:
+        shared = (each for each in _segments(group) if each.name in joined)
+        return {alias.lower() for each in shared for alias in (*group.networks[0].aliases, *each.aliases)}
+
+    reserved = {alias for group in job.task_groups for alias in aliases(group)}
+    names: dict[str, tuple[str, ...]] = dict.fromkeys(sorted(reserved), ())
+    internal: set[str] = set()
+    for at, runner in (pair for runners in jobs for pair in runners.items()):
+        if runner.placed.job.namespace == job.namespace:
+            internal.update(each.name for each in _segments(runner.placed.group) if each.internal)
+            for alias in () if runner.is_leaving else aliases(runner.placed.group):
+                if at in own or alias not in reserved:
+                    names[alias] = (*names.get(alias, ()), at)
+    return JobAliases(
+        namespace=job.namespace,
+        job_id=job.id,
+        clients=(client,),
+        is_colocated=True,
+        names=names,
+        is_internal=joined <= internal,
+    )
+
+
+def _newest(own: Mapping[str, AllocRunner]) -> Job:
+    """During an update, the newest version knows the names that the others do not know yet."""
+    return max((runner.placed.job for runner in own.values()), key=lambda each: each.version)
+
+
+def _segments(group: TaskGroup) -> tuple[Segment, ...]:
+    return group.networks[0].segments if group.networks else ()

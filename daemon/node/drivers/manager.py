@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from daemon.aio.scope import Scope
+from daemon.model.job import KILL_TIMEOUT_MAX_S
 from daemon.model.node import DriverInfo
 from daemon.node.config import NodeConfig
 from daemon.node.drivers.orphans import destroy_orphans
@@ -144,7 +145,8 @@ class DriverManager:
         able = [
             remote for name, remote in self._remotes.items() if name in wanted and self.infos[name].detected
         ]
-        await destroy_orphans(able, self._is_known, self._config.client.max_kill_timeout_s)
+        most_s = self._config.client.max_kill_timeout_s
+        await destroy_orphans(able, self._is_known, KILL_TIMEOUT_MAX_S if most_s is None else most_s)
 
     async def _make(self, kind: type[Driver], emit: Callable[[DriverEvent], None]) -> Driver:
         return kind(

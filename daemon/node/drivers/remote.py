@@ -72,6 +72,12 @@ class RemoteDriver:
         """Resource usage of a task."""
         return await self._host.call(self._driver.stats(task_id), timeout_s=10.0)
 
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
+        """Get an image before an update needs it."""
+        return await self._host.call(
+            self._driver.pull_image(task_id, image, policy, namespace), timeout_s=START_S
+        )
+
     async def image_health(self, task_id: str) -> str:
         """Why the health check of a task's image does not pass."""
         return await self._host.call(self._driver.image_health(task_id))

@@ -2,7 +2,7 @@
 
 Theory: known targets are `${NOMAD_X}` and any other variable of the task's environment by its name, `${env["X"]}`,
 `${env.X}`, `${node.unique.id|unique.name|datacenter|class|pool|region}`, `${attr.KEY}`, `${meta.KEY}` (the node's),
-and `${secret.NAME.KEY}`.
+and `${secret.NAME.KEY}`. `${char.dollar}` is a dollar sign that begins no target.
 An unknown variable in `env` becomes an empty string. Any other unknown target stays unchanged, because it may belong to
 a shell or to the program itself.
 """
@@ -101,6 +101,8 @@ class Interpolator:
         return match.group(0) if found is None else found
 
     def _lookup(self, target: str) -> str | None:
+        if target == "char.dollar":
+            return "$"
         if target in self._node:
             return self._node[target]
         if target.startswith("attr."):

@@ -104,6 +104,8 @@ def task_environment(source: EnvInput) -> tuple[dict[str, str], Interpolator]:
     known = {**source.host_env, **{clean(name): value for name, value in ours.items()}, **ours}
     meta = _meta(source, known)
     known.update(meta)
+    if source.alloc.network_status is not None:
+        known["alloc.ip"] = source.alloc.network_status.address
     interpolator = Interpolator(known, source.facts, source.secrets)
     own = {name: interpolator.text(value) for name, value in source.task.env.items()}
     env = {

@@ -12,12 +12,12 @@ from daemon.aio.batches import Batches
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
-from daemon.model.resources import AllocatedPort
+from daemon.model.resources import AllocatedPort, Network
 from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
 from daemon.node.network.networks import AllocNetwork, Networks
-from daemon.node.network.plan import Bridge
+from daemon.node.network.plan import Bridge, Membership
 from daemon.node.network.programs import NetworkProblem
 
 #: the first allocation of a batch waits for the last one, some 5 ms for each.
@@ -58,10 +58,14 @@ class AllNetworks:
         self, alloc: Allocation, job: Job, group: TaskGroup, texts: Callable[[], Interpolator]
     ) -> AllocNetwork:
         """Make the network of an allocation. Raises: NetworkProblem, OSError."""
-        wanted = (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
-        private = {port.label for port in wanted if port.loopback}
+        wanted = {
+            port.label: port for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
+        }
         ports = [
-            replace(port, loopback=port.label in private) for port in alloc.allocated_resources.shared.ports
+            replace(port, loopback=asked.loopback, protocol=asked.protocol)
+            if (asked := wanted.get(port.label))
+            else port
+            for port in alloc.allocated_resources.shared.ports
         ]
         kind, _, name = group.networks[0].mode.partition("/")
         if kind == "cni":
@@ -69,7 +73,7 @@ class AllNetworks:
             network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
             network = replace(network, name_server=self.on_cni(alloc.id, network))
         else:
-            network = await self._attaching.do((alloc.id, ports))
+            network = await self._attaching.do((alloc.id, ports, _membership(alloc, group.networks[0])))
         modes = [each.address_mode for each in group.services]
         modes += [check.address_mode for each in group.services for check in each.checks]
         if "alloc_ipv6" in modes and not network.address_ipv6:
@@ -79,8 +83,12 @@ class AllNetworks:
             raise NetworkProblem(f'it has no IPv6 address, which address_mode = "alloc_ipv6" needs; {advice}')
         return network
 
-    def _attach_all(self, wanted: Sequence[tuple[str, Collection[AllocatedPort]]]) -> list[AllocNetwork]:
-        return self._bridge.attach(dict(wanted))
+    def _attach_all(
+        self, wanted: Sequence[tuple[str, Collection[AllocatedPort], Membership]]
+    ) -> list[AllocNetwork]:
+        return self._bridge.attach(
+            {id_: ports for id_, ports, _ in wanted}, {id_: member for id_, _, member in wanted}
+        )
 
     def _detach_all(self, alloc_ids: Sequence[str]) -> list[None]:
         self._bridge.detach(alloc_ids)
@@ -113,3 +121,13 @@ class AllNetworks:
     def close(self) -> None:
         """Let another agent have the bridge. Idempotent."""
         self._bridge.close()
+
+
+def _membership(alloc: Allocation, network: Network) -> Membership:
+    scope = f"{alloc.namespace}/"
+    return Membership(
+        # clients such as nginx resolve a name only once
+        name=scope + alloc.name if network.aliases or network.segments else "",
+        segments=tuple(scope + each.name for each in network.segments),
+        internal=tuple(scope + each.name for each in network.segments if each.internal),
+    )

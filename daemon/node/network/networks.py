@@ -14,6 +14,7 @@ import shutil
 import socket
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -26,6 +27,7 @@ from daemon.node.network.plan import (
     MARK_MAX,
     Bridge,
     Lease,
+    Membership,
     bridge_links,
     conflict,
     conflict_ipv6,
@@ -37,11 +39,13 @@ from daemon.node.network.plan import (
 )
 from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
+from daemon.node.network.segments import segment_rules
 from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
 
 _LEASE = "lease.json"
+_RELEASED = "released.json"
 #: between two checks of what other programs may have removed.
 _REPAIR_S = 10.0
 
@@ -79,6 +83,8 @@ class Networks:
         self._everywhere = everywhere
         self._leases: dict[str, Lease] = {}
         self._last = ""
+        #: free address -> the name of its last owner, if that one's replacement shall get it.
+        self._released: dict[str, str] = {}
         self._lock = threading.Lock()
         #: the allocations that the rules know.
         self._shown: set[str] = set()
@@ -97,6 +103,12 @@ class Networks:
             self._leases[lease.alloc_id] = lease
             # other settings count as soon as the agent starts without such allocations
             self.bridge = lease.bridge
+        # without this file, replacements get new addresses
+        with suppress(FileNotFoundError, msgspec.MsgspecError):
+            subnet, released = msgspec.json.decode(
+                (self._directory / _RELEASED).read_bytes(), type=tuple[str, dict[str, str]]
+            )
+            self._released = released if subnet == self.bridge.subnet else {}
         self.problem = programs.why_unable(self.bridge) or self._taken()
         if self.problem:
             log.info("no networks of mode bridge on this node: %s", self.problem)
@@ -147,7 +159,9 @@ class Networks:
 
     # allocations
 
-    def attach(self, wanted: Mapping[str, Collection[AllocatedPort]]) -> list[AllocNetwork]:
+    def attach(
+        self, wanted: Mapping[str, Collection[AllocatedPort]], members: Mapping[str, Membership] | None = None
+    ) -> list[AllocNetwork]:
         """Make what is missing of the networks of these allocations, with their ports.
 
         Raises: NetworkProblem, OSError.
@@ -155,7 +169,12 @@ class Networks:
         if self.problem:
             raise NetworkProblem(self.problem)
         with self._lock:
-            leases = [self._leases.get(each) or self._lease(each, ports) for each, ports in wanted.items()]
+            leases = [
+                self._lease(each, ports, (members or {}).get(each, Membership()))
+                for each, ports in wanted.items()
+            ]
+            # first, so that no member is ever connected without its rules
+            self._isolate(leases)
             self._make_bridge()
             new = [
                 each
@@ -180,8 +199,20 @@ class Networks:
             for lease in leases
         ]
 
-    def _lease(self, alloc_id: str, ports: Collection[AllocatedPort]) -> Lease:
-        address = free_address(self.bridge, {each.address for each in self._leases.values()}, self._last)
+    def _lease(self, alloc_id: str, ports: Collection[AllocatedPort], membership: Membership) -> Lease:
+        if alloc_id in self._leases:
+            # an older agent has not stored the name
+            self._leases[alloc_id] = msgspec.structs.replace(self._leases[alloc_id], membership=membership)
+            return self._leases[alloc_id]
+        taken = {each.address for each in self._leases.values()}
+        kept = next(
+            (at for at, name in self._released.items() if name == membership.name and at not in taken), ""
+        )
+        address = (
+            kept
+            or free_address(self.bridge, taken | self._released.keys(), self._last)
+            or free_address(self.bridge, taken, self._last)
+        )
         if not address:
             raise NetworkProblem(
                 f"all addresses of {self.bridge.subnet} are in use; configure a larger bridge_network_subnet"
@@ -192,11 +223,34 @@ class Networks:
                     f"port {port.label!r} is at {port.host_ip}, and only ports at IPv4 addresses can be mapped; choose "
                     "another host_network, or set bridge_network_subnet_ipv6"
                 )
+            if port.ignore_collision:
+                self._check_free(port)
         mapped = mappings(ports, everywhere=self._everywhere)
-        lease = Lease(alloc_id=alloc_id, address=address, mappings=mapped, bridge=self.bridge)
+        lease = Lease(
+            alloc_id=alloc_id, address=address, mappings=mapped, bridge=self.bridge, membership=membership
+        )
         self._store(lease)
-        self._last = address
+        self._released.pop(address, None)
+        self._last = self._last if kept else address
         return lease
+
+    def _check_free(self, port: AllocatedPort) -> None:
+        """The scheduler counts only numbers, and has not checked this one."""
+        for lease in self._leases.values():
+            if any(each.port == port.value and port.protocol in each.protocols for each in lease.mappings):
+                raise NetworkProblem(
+                    f"port {port.value}/{port.protocol} is in use by allocation {lease.alloc_id}; choose another port"
+                )
+
+    def _isolate(self, changed: Iterable[Lease]) -> None:
+        """Write the rules of all segments, if any of these allocations is in one."""
+        if any(each.membership.segments for each in changed):
+            try:
+                programs.nft(segment_rules(self.bridge, self._leases.values()))
+            except NetworkProblem as problem:
+                raise NetworkProblem(
+                    f"segments need a kernel with nftables for bridges: {problem}"
+                ) from problem
 
     def _store(self, lease: Lease) -> None:
         directory = self._directory / lease.alloc_id
@@ -225,9 +279,20 @@ class Networks:
             except NetworkProblem:
                 self._leases.update(ended)
                 raise
+            # rules that stay behind admit nobody, and must not keep a lease that has never had them
+            self._try(lambda: self._isolate(ended.values()))
+            self._try(lambda: self._release(ended.values()))
             # last, so that an agent which starts after a crash repeats all of this
             for alloc_id in known:
                 shutil.rmtree(self._directory / alloc_id)
+
+    def _release(self, ended: Iterable[Lease]) -> None:
+        """Keep their addresses for their replacements, which may come after a restart of the agent."""
+        if named := {each.address: each.membership.name for each in ended if each.membership.name}:
+            self._released |= named
+            replace_private_file(
+                self._directory / _RELEASED, msgspec.json.encode((self.bridge.subnet, self._released))
+            )
 
     # what all allocations share
 
@@ -252,6 +317,9 @@ class Networks:
         """Remove the bridge with everything that is still plugged in, and the rules."""
         links.remove_bridge(self.bridge)
         programs.nft(no_rules(self.bridge))
+        # an agent that is gone may have left them; a kernel that refuses this has none
+        with suppress(NetworkProblem):
+            programs.nft(segment_rules(self.bridge, ()))
         self._shown = set()
         programs.change_filter_rules(self.bridge, no_forwarding)
 
@@ -293,6 +361,7 @@ class Networks:
         with self._lock:
             if not self._leases:
                 return
+            self._try(lambda: self._isolate(self._leases.values()))
             self._make_bridge()
             programs.change_filter_rules(self.bridge, forwarding)
             if not self._rules or programs.rules(self.bridge) != self._rules:

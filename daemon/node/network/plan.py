@@ -25,6 +25,7 @@ INSIDE = "eth0"
 MARK_MAX = 250
 #: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
 _SPECIFIC = 8
+PROTOCOLS = ("tcp", "udp")
 _DEFAULT = ClientSettings()
 
 
@@ -83,6 +84,17 @@ class Mapping(msgspec.Struct, frozen=True):
     host_ip: str
     port: int
     to: int
+    protocols: tuple[str, ...] = PROTOCOLS
+
+
+class Membership(msgspec.Struct, frozen=True, kw_only=True):
+    """How other allocations know one. All names begin with its namespace."""
+
+    #: it gets the address of the last allocation with this name; "": a new one.
+    name: str = ""
+    segments: tuple[str, ...] = ()
+    #: those of them that it declares as internal.
+    internal: tuple[str, ...] = ()
 
 
 class Lease(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,6 +107,7 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
     bridge: Bridge = Bridge()
     #: the network was complete once. Before that, no task has used it.
     is_complete: bool = False
+    membership: Membership = Membership()
 
 
 def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mapping, ...]:
@@ -104,6 +117,7 @@ def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mappi
             "" if (everywhere and not port.loopback) or port.host_ip in ("0.0.0.0", "::") else port.host_ip,
             port.value,
             port.to if port.to > 0 else port.value,
+            (port.protocol,) if port.protocol else PROTOCOLS,
         )
         for port in ports
     )
@@ -166,6 +180,11 @@ def _address(word: str) -> ipaddress.IPv4Address:
 def port_name(alloc_id: str) -> str:
     """The name of the allocation's interface on the node; the kernel allows 15 characters."""
     return f"enc{hashlib.sha256(alloc_id.encode()).hexdigest()[:12]}"
+
+
+def mac_of(address: str) -> str:
+    """The MAC address for an IPv4 address. Neighbours cache it, so a replacement must have the same."""
+    return f"02:65:{ipaddress.IPv4Address(address).packed.hex(':')}"
 
 
 def namespace_name(bridge: Bridge, alloc_id: str) -> str:
@@ -231,7 +250,7 @@ def inside_links(bridge: Bridge, address: str) -> list[str]:
     return [
         "link set dev lo up",
         *_addresses(bridge, address, INSIDE),
-        f"link set dev {INSIDE} up",
+        f"link set dev {INSIDE} address {mac_of(address)} up",
         f"route add default via {bridge.gateway}",
         *([f"route add ::/0 via {bridge.ipv6_of(bridge.gateway)}"] if bridge.subnet_ipv6 else []),
     ]

@@ -12,9 +12,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from daemon.node.network.plan import Bridge, Lease
+from daemon.node.network.plan import PROTOCOLS, Bridge, Lease
 
-_PROTOCOLS = ("tcp", "udp")
 _LOOPBACK = "127.0.0.0/8"
 #: `localhost`, and the machine's own name on Debian. Other loopback addresses belong to local services, such as the
 #: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
@@ -37,7 +36,7 @@ def ruleset(bridge: Bridge, leases: Sequence[Lease], dns_port: int = 0) -> str:
     if dns_port:
         # the agent does not take port 53 itself: a job that is a name server wants it at all addresses
         asked = f'insert rule {table} incoming iifname "{name}" ip daddr {gateway}'
-        lines += [f"{asked} {each} dport 53 dnat to {gateway}:{dns_port}" for each in _PROTOCOLS]
+        lines += [f"{asked} {each} dport 53 dnat to {gateway}:{dns_port}" for each in PROTOCOLS]
     return "\n".join(lines) + "\n" + more_ports(bridge, leases)
 
 
@@ -99,6 +98,6 @@ def _targets(bridge: Bridge, leases: Iterable[Lease]) -> dict[str, str]:
             place = f"at {{ {each.host_ip} . " if each.host_ip else "everywhere { "
             for ip in ["ip6" if ":" in each.host_ip else "ip"] if each.host_ip else bridge.families:
                 address = lease.address if ip == "ip" else bridge.ipv6_of(lease.address)
-                for protocol in _PROTOCOLS:
+                for protocol in each.protocols:
                     found[f"{ip} {bridge.table} {place}{protocol} . {each.port}"] = f"{address} . {each.to}"
     return found

@@ -71,7 +71,7 @@ def task_network(
     except ValueError as error:
         raise DriverError(str(error)) from None
     own, usual = _filled(wanted.dns or DNSConfig(), texts), inherited(_resolver(), network.name_server)
-    if wanted.aliases:
+    if wanted.aliases or wanted.segments:
         # as in Docker: a search domain must not get the chance to answer for `db`
         usual = msgspec.structs.replace(usual, options=(*usual.options, "ndots:0"))
     files = {"hosts": hosts, "resolv.conf": resolver_file(own, network.dns, usual)}

@@ -324,7 +324,10 @@ class AllocCore:
         if first and sidecars:
             ready += self._of(Role.MAIN)
             if all(task.has_started for task in self._of(Role.MAIN)):
-                ready += self._of(Role.POSTSTART, Role.POSTSTART_SIDECAR)
+                later = self._of(Role.POSTSTART, Role.POSTSTART_SIDECAR)
+                ready += [
+                    task for task in later if self._checked.main_passes or not task.spec.waits_for_checks
+                ]
         return [
             effect
             for task in ready
@@ -380,7 +383,7 @@ class AllocCore:
         if self.ending and self.failed:
             self._unhealthy(now_ns, "The allocation has failed before it was healthy")
             return
-        if health.must_complete and has_completed(self.record, self.tasks.values()):
+        if (health.must_complete or health.may_complete) and has_completed(self.record, self.tasks.values()):
             self._set(healthy=True, healthy_at_ns=now_ns)
         since_ns = self._healthy_since_ns() if self._judging else None
         at_ns = 0 if since_ns is None else (since_ns or self.record.begun_ns) + health.min_healthy_ns

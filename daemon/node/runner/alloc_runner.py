@@ -47,7 +47,7 @@ from daemon.node.runner.status import client_update, news
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
-from plugins.driver import DriverError
+from plugins.driver import IMAGE_PORT, DriverError
 from plugins.loops import keep_running
 
 log = logging.getLogger("encamp.node")
@@ -301,6 +301,9 @@ class AllocRunner:
         if update != self._logged:
             self._log(update)
         rendered = {name: runner.context.delivered.env for name, runner in self._task_runners.items()}
+        for name in rendered:
+            if (handle := self.core.tasks[name].record.handle) is not None and handle.port:
+                rendered[name] = {**rendered[name], IMAGE_PORT: str(handle.port)}
         now = update, self._services.sync(self.placed, rendered)
         if now != self._reported:
             self._reported = now
@@ -344,6 +347,19 @@ class AllocRunner:
     def _driver_of(self, task: str) -> tuple[RemoteDriver, str]:
         runner, id_ = self.running(task)
         return runner.driver(), id_
+
+    async def pull_image(self, task: str, image: str, policy: str) -> bool:
+        """Get an image with the job's rights. Returns whether `task` runs another one. Raises NotFound, DriverError."""
+        job = self.placed.job
+        names = [each.name for each in self.placed.group.tasks if "image" in each.config]
+        name = task if task in names else next(iter(names), "")
+        if (runner := self._task_runners.get(name)) is None or self.done.is_set():
+            raise NotFound(f"allocation {self.alloc_id} has no container")
+        id_ = runner.id_of(self.core.tasks[name].record.attempt)
+        differs = await runner.driver().pull_image(
+            id_, image, policy, job.namespace if job.restricted else ""
+        )
+        return differs and name == task
 
     async def check_space(self) -> None:
         """Raises Conflict if a task that is stopped now could not start again."""

@@ -64,7 +64,8 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     fetcher: Fetcher
     #: events that must be set before the allocation may start.
     predecessors: Callable[[Placed], list[asyncio.Event]]
-    max_kill_timeout_ns: int
+    #: None: the operator has set none.
+    max_kill_timeout_ns: int | None
     #: the machine was rebooted since the agent last ran.
     rebooted: bool
     now_ns: Callable[[], int]

@@ -204,6 +204,8 @@ class Checked(Input, frozen=True, kw_only=True):
     #: since when all checks are good; 0: they are not, and `why_not` says why.
     good_since_ns: int
     why_not: str = ""
+    #: the checks of the group and of its main tasks are good.
+    main_passes: bool = False
 
 
 class CheckFailed(Input, frozen=True, kw_only=True):

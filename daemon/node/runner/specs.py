@@ -12,9 +12,10 @@ from enum import StrEnum
 import msgspec
 
 from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.health import health_rules
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
 from daemon.model.policies import RestartPolicy
 
 
@@ -38,6 +39,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     role: Role = Role.MAIN
     leader: bool = False
+    #: it starts when the checks of the main tasks pass.
+    waits_for_checks: bool = False
     policy: RestartPolicy = RestartPolicy()
     #: the task shall run for ever: it also restarts after a successful end.
     on_success: bool = True
@@ -58,6 +61,8 @@ class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
     needs_checks: bool = False
     #: it is healthy when it has completed, and not while it runs.
     must_complete: bool = False
+    #: it is healthy in both cases.
+    may_complete: bool = False
 
 
 class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -93,15 +98,19 @@ def runs_for_ever(job_type: JobType, role: Role) -> bool:
     return role == Role.MAIN and job_type in (JobType.SERVICE, JobType.SYSTEM)
 
 
-def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: int) -> TaskSpec:
+def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: int | None) -> TaskSpec:
     """The spec of one task. The node's limit applies to its kill timeout."""
     role = role_of(task)
+    if max_kill_timeout_ns is None:
+        is_full = task.full_kill_timeout and not job.restricted
+        max_kill_timeout_ns = task.kill_timeout_ns if is_full else KILL_TIMEOUT_MAX_S * NS_PER_S
     return TaskSpec(
         name=task.name,
         role=role,
         leader=task.leader,
+        waits_for_checks=task.lifecycle is not None and task.lifecycle.wait_for_checks,
         policy=task.restart_policy or group.restart_policy,
-        on_success=runs_for_ever(JobType.BATCH if group.once else job.type, role),
+        on_success=runs_for_ever(JobType.BATCH if group.once or group.may_complete else job.type, role),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,
@@ -109,7 +118,9 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
     )
 
 
-def alloc_spec(alloc: Allocation, job: Job, group: TaskGroup, *, max_kill_timeout_ns: int) -> AllocSpec:
+def alloc_spec(
+    alloc: Allocation, job: Job, group: TaskGroup, *, max_kill_timeout_ns: int | None
+) -> AllocSpec:
     """The spec of an allocation of this job version."""
     rules = health_rules(job, group, alloc.deployment_id)
     health = None
@@ -119,6 +130,7 @@ def alloc_spec(alloc: Allocation, job: Job, group: TaskGroup, *, max_kill_timeou
             deadline_ns=rules.healthy_deadline_ns,
             needs_checks=rules.health_check == "checks" and group.has_checks,
             must_complete=group.once,
+            may_complete=group.may_complete,
         )
     return AllocSpec(
         alloc_id=alloc.id,

@@ -83,7 +83,8 @@ class Prober:
 
     async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult, run_script: RunScript) -> None:
         assert self._agent_loop is not None
-        await asyncio.sleep(probe.interval_s / 2)
+        starting_s = probe.start_period_s
+        await asyncio.sleep((probe.start_interval_s or probe.interval_s) / 2)
         while True:
             try:
                 if probe.type == "script":
@@ -98,7 +99,8 @@ class Prober:
                 self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:
                 return  # the agent's loop is closed
-            await asyncio.sleep(probe.interval_s)
+            starting_s = 0.0 if result.good else starting_s - probe.start_interval_s
+            await asyncio.sleep(probe.start_interval_s if starting_s > 0 else probe.interval_s)
 
     # in the agent's loop
 

@@ -15,6 +15,8 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     port: int
     interval_s: float
     timeout_s: float
+    start_period_s: float = 0.0
+    start_interval_s: float = 0.0
     protocol: str = "http"
     method: str = "GET"
     path: str = "/"

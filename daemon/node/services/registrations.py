@@ -61,10 +61,17 @@ def registrations_of(
     found = [_registration(placed, None, each, node, {}) for each in placed.group.services]
     for service, own in list(zip(placed.group.services, found, strict=True)):
         found += _of_proxy(placed, service, own, node)
+    first_of_tasks = len(found)
     for task in placed.group.tasks:
         found += [
             _registration(placed, task, each, node, rendered.get(task.name, {})) for each in task.services
         ]
+    declared = (*found[: len(placed.group.services)], *found[first_of_tasks:])
+    for service, own in zip(placed.group.all_services, declared, strict=True):
+        if service.alias:
+            id_, tags = f"{own.instance.id}-{service.alias}", service.alias_tags
+            second = replace(own.instance, id=id_, service_name=service.alias, tags=tags, is_alias=True)
+            found.append(own._replace(instance=second))
     return tuple(found)
 
 
@@ -263,6 +270,8 @@ def _probe(check: Check, names: Interpolator, *, host: str, port: int) -> Probe:
         port=port,
         interval_s=check.interval_ns / NS_PER_S,
         timeout_s=check.timeout_ns / NS_PER_S,
+        start_period_s=check.start_period_ns / NS_PER_S,
+        start_interval_s=check.start_interval_ns / NS_PER_S,
         protocol=grpc_protocol if check.type == "grpc" else names.text(check.protocol).lower(),
         method=names.text(check.method).upper(),
         path=names.text(check.path),

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, NodeStatus
+from daemon.model.job import TaskGroup
 from daemon.model.plan import NodeView
 from daemon.model.policies import DisconnectStrategy
 from daemon.model.tasks import EventType, TaskState
@@ -69,6 +70,11 @@ def did_its_work(alloc: Allocation) -> bool:
     """True when every task ended successfully, and the servers stopped none of them."""
     states = alloc.task_states.values()
     return alloc.client_status == ClientStatus.COMPLETE and bool(states) and all(map(_ended_itself, states))
+
+
+def stays_complete(group: TaskGroup, alloc: Allocation) -> bool:
+    """True when it has completed in a group with `may_complete`, and nobody has asked for another run."""
+    return group.may_complete and not alloc.server_terminal and did_its_work(alloc)
 
 
 def _ended_itself(state: TaskState) -> bool:

@@ -14,6 +14,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
 from daemon.scheduler.reconcile import reschedule
+from daemon.scheduler.reconcile.classify import stays_complete
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 
 
@@ -60,6 +61,8 @@ class Failures:
                     ended.renew.append(alloc)
                 else:
                     self._failed(group, deployment, alloc, ended)
+            elif stays_complete(group, alloc):
+                (ended.renew if renewing and self.changed(alloc) else ended.kept).append(alloc)
             elif (self.batch or group.once) and alloc.client_status == ClientStatus.COMPLETE:
                 ended.kept.append(alloc)
         return ended

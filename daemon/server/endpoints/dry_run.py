@@ -17,6 +17,7 @@ from daemon.server.context import ServerContext, is_parent
 from daemon.server.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.server.why.job import explained
+from daemon.state.apply.jobs import resubmitted
 from daemon.state.job_versions import as_launched, same_spec
 
 
@@ -58,6 +59,7 @@ class DryRunner:
                     item,
                     job=without_repeats(state, future),
                     old_jobs=old_jobs,
+                    allocs=tuple(resubmitted(future, each) for each in item.allocs),
                     deployment=_submitted(item.deployment, before, future),
                 )
             )

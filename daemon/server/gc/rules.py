@@ -201,6 +201,8 @@ def _alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool
     if group is not None and group.once and alloc.client_status == ClientStatus.COMPLETE:
         # without it, the group would run again
         return job.version - alloc.job_version >= VERSIONS_KEPT
+    if group is not None and group.may_complete and not (alloc.server_terminal or alloc.next_allocation):
+        return False
     if alloc.desired_status == DesiredStatus.STOP or alloc.client_status != ClientStatus.FAILED:
         return True
     policy = group.reschedule_policy if group is not None else None

@@ -12,7 +12,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api.access import Role
-from daemon.api.catalog import NODE_META_APPLY, NODE_META_READ, NODE_META_SINCE, OPERATIONS
+from daemon.api.catalog import (
+    ALLOC_PULL,
+    NODE_META_APPLY,
+    NODE_META_READ,
+    NODE_META_SINCE,
+    OPERATIONS,
+    PULL_SINCE,
+)
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
@@ -50,7 +57,7 @@ class NodeRouter:
         """The answer of the node that is the call's target, or that runs the allocation which is."""
         target = call.target
         node_id = target.id if isinstance(target, Node) else target.node_id
-        if self._state.node(node_id) is None:
+        if (node := self._state.node(node_id)) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
         is_meta = call.operation in (NODE_META_APPLY, NODE_META_READ)
         if is_meta and target.attributes.get(ATTRIBUTE, "1") in map(str, range(NODE_META_SINCE)):
@@ -58,6 +65,10 @@ class NodeRouter:
                 f"node {node_id} runs encamp {target.attributes.get('nomad.version') or 'of an older version'}, "
                 "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
             )
+        if call.operation is ALLOC_PULL and node.attributes.get(ATTRIBUTE, "1") in map(
+            str, range(PULL_SINCE)
+        ):
+            raise Unavailable(f"node {node_id} runs an older version of encamp; upgrade it")
         request = replace(request, id=target.id, token="")
         if call.bearer is not None or call.caller.role is Role.HTTP:
             # only this server has judged the request, so the next agent is asked in the server's name

@@ -192,7 +192,7 @@ def _group(
     if is_system(job):
         # its canaries replace allocations, and do not run beside them
         canaries = 0
-    counted = len(running) - canaries + (len(done) if job.ends(group) else 0)
+    counted = len(running) - canaries + (len(done) if job.ends(group) or group.may_complete else 0)
     return GroupWhy(
         group=group.name,
         desired=desired,

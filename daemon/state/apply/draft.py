@@ -210,7 +210,7 @@ class Draft(PlainDraft):
         if job is None:
             return False
         return job.type == JobType.SYSTEM or (
-            (group := job.group(alloc.task_group)) is not None and group.once
+            (group := job.group(alloc.task_group)) is not None and (group.once or group.may_complete)
         )
 
     def remove_alloc(self, alloc: Allocation) -> None:

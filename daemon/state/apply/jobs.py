@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.model.alloc import Allocation
 from daemon.model.deployment import is_to_retry
-from daemon.model.enums import EvalStatus, JobStatus
+from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
@@ -38,7 +39,20 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
             draft.put_deployment(replace(latest, retried=True))
     else:
         job = add_version(draft, stored, spec, command.source, command.next_launch_ns)
+    if any(group.may_complete for group in job.task_groups):
+        for alloc in list(draft.tables.allocs.by_job(job.key)):
+            if (after := resubmitted(job, alloc)) is not alloc:
+                draft.put_alloc(alloc, replace(after, modify_index=draft.index, modify_time_ns=draft.time_ns))
     _finish(draft, job, changed, command.evaluation)
+
+
+def resubmitted(job: Job, alloc: Allocation) -> Allocation:
+    """An allocation after its job was submitted. With `may_complete`, one that has ended gives up its name."""
+    group = job.group(alloc.task_group) if alloc.client_terminal and not alloc.server_terminal else None
+    if group is None or not group.may_complete:
+        return alloc
+    why = "it had ended, and the job was submitted again"
+    return replace(alloc, desired_status=DesiredStatus.STOP, desired_description=why)
 
 
 def add_version(

@@ -64,6 +64,7 @@ Alloc.Stop                          alloc-lifecycle              operator
 Allocations.Checks                  read-job                     operator reader
 Allocations.Exec                    alloc-exec                   operator
 Allocations.GarbageCollectAll       node:write                   operator
+Allocations.PullImage               register-job                 operator
 Allocations.ReadDisk                -
 Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator

@@ -250,3 +250,17 @@ async def test_a_dependency_on_a_job_skips_its_groups_without_allocations(site):
     await site.submit(job("named", group("g", Dependency(job="a", group="optional"))))
     await site.say("a", "main")
     assert site.live("whole") and "its count is 0" in await site.lines("named")
+
+
+async def test_a_group_that_may_complete_runs_again_only_when_the_job_is_submitted(site):
+    spec = job("s", group("seed", may_complete=True), group("web", "seed"))
+    await site.submit(spec)
+    await site.say("s", "seed", ClientStatus.COMPLETE, healthy=True)
+    await site.say("s", "web", healthy=True)
+    await site.call(api.SYSTEM_GC, api.Write())
+    await site.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="s"))
+    await site.rest()
+    assert not site.of("s", "seed") and (await site.why("s")).health == "healthy"
+    assert (await site.call(api.JOB_PLAN, api.JobPlanRequest(job=spec))).annotations["seed"].place == 1
+    await site.submit(spec)
+    assert site.of("s", "seed")

@@ -170,7 +170,13 @@ class ServiceHook:
         all_checks = [check for registration in self._registrations for check in registration.checks]
         good_ns = self.checks.good_since_ns(all_checks)
         why_not = "" if good_ns else self.checks.why_not()
-        checked = i.Checked(statuses=self.checks.statuses, good_since_ns=good_ns, why_not=why_not)
+        of_main = (
+            each for each in all_checks if not each.task or self._core.tasks[each.task].spec.role == Role.MAIN
+        )
+        passes = bool(self.checks.good_since_ns(of_main))
+        checked = i.Checked(
+            statuses=self.checks.statuses, good_since_ns=good_ns, why_not=why_not, main_passes=passes
+        )
         if checked != self._reported:
             self._reported = checked
             self._post(checked)

@@ -57,7 +57,7 @@ LEAST = {
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
-    "register-job": "HostVolume.Release Job.Register Rollout.Stage",
+    "register-job": "Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
