@@ -24,6 +24,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
 
 if TYPE_CHECKING:
+    from daemon.compose.edition import Deployed, LookUp
     from daemon.compose.read import ComposeResult
     from daemon.compose.storage import Needs
     from daemon.jobspec.parse import ParseResult
@@ -145,6 +146,7 @@ def parse(
     var_files: Sequence[str],
     json_input: bool,
     hcl1: bool,
+    look_up: LookUp | None = None,
     **compose: Any,
 ) -> ParseResult:
     """Read and parse a job file or a Compose file; prints nothing.
@@ -160,7 +162,7 @@ def parse(
     if is_compose and not (json_input or hcl1 or _JOB.search(data)):
         if var_files:
             raise InvalidInput("-var-file is for job files; a Compose file takes -env-file")
-        return parse_compose(name, data, variables, **compose)
+        return parse_compose(name, data, variables, look_up, **compose)
     if any(compose.values()):
         raise InvalidInput(
             f"-f, -name, -env-file and -profile are for Compose files, and {name} is a job file"
@@ -176,13 +178,15 @@ def parse(
     )
 
 
-def parse_compose(label: str, data: bytes, /, variables: Sequence[str], **options: Any) -> ComposeResult:
+def parse_compose(
+    label: str, data: bytes, /, variables: Sequence[str], look_up: LookUp | None = None, **options: Any
+) -> ComposeResult:
     """Parse a Compose file. `label`: its name in messages."""
     from daemon.compose.project import Options
     from daemon.compose.read import read_compose
 
     environment = dict(os.environ) | dict(map(assignment, variables))
-    return read_compose(data, label, Options(environment=environment, **options))
+    return read_compose(data, label, Options(environment=environment, **options), look_up)
 
 
 def checked(console: Console, file: str, result: R) -> R:
@@ -195,7 +199,7 @@ def checked(console: Console, file: str, result: R) -> R:
 
 
 def load(
-    console: Console, settings: Settings, *, file: str, **given: Any
+    console: Console, settings: Settings, *, file: str, is_offline: bool = False, **given: Any
 ) -> tuple[Job, JobSource, Needs | None]:
     """The job of a file, with region and namespace from the flags, and what a Compose file needs besides. Prints the
     warnings.
@@ -204,7 +208,14 @@ def load(
     node pool, the job has none, and the servers choose that of its namespace.
     Raises: BadJobFile after it has printed the errors.
     """
-    result = checked(console, file, parse(file, **given))
+
+    def look_up(namespace: str, name: str) -> Deployed:
+        from daemon.cli import compose_update, connect
+
+        with connect.session(settings, console, is_typed=False) as session:
+            return compose_update.deployed(session, session.namespace or namespace, name)
+
+    result = checked(console, file, parse(file, look_up=None if is_offline else look_up, **given))
     assert result.job is not None
     warn_of_overrides(console, settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)

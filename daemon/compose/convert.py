@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import math
 import re
+import zlib
 from pathlib import Path
 from typing import Any
 
-from daemon.compose import differences
+from daemon.compose import deploy, differences, traefik
+from daemon.compose.edition import META, SINCE, Edition
 from daemon.compose.keys import REFUSED
 from daemon.compose.network import Network
 from daemon.compose.project import Project
@@ -16,6 +18,8 @@ from daemon.compose.storage import Needs, Storage
 from daemon.compose.writer import Writer
 from daemon.jobspec.diagnostics import Diagnostic, nearest
 from daemon.model.base import NS_PER_S
+from daemon.model.job import KILL_TIMEOUT_MAX_S
+from daemon.model.levels import ATTRIBUTE
 from plugins.durations import format_duration
 
 _CONDITIONS = {
@@ -34,65 +38,132 @@ _SAME = {
     "cpuset": "cpuset_cpus",
     "cgroup": "cgroupns",
 }
+_NO = ("no", "none", "false")
 #: what a container without limits reserves.
 _MEMORY_MB = 64
 #: what one of `cpus` reserves.
 _CPU_MHZ = 1000
 
 
-def convert(project: Project, found: list[Diagnostic]) -> tuple[Writer, Needs]:
+def convert(project: Project, edition: Edition, found: list[Diagnostic]) -> tuple[Writer, Needs]:
     """The job file, and what it needs. Raises: DiagnosticError."""
-    services = [Service(project, name, found) for name in project.section("services")]
-    settings = project.whole.plain().get("x-encamp", {})
-    spread = settings.pop("spread", False)
+    services = [Service(project, name, found, edition.number) for name in project.section("services")]
+    settings, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
+    spread, node = settings.pop("spread", False), settings.pop("node", "")
+    settings.pop("edition", None)
     out, needs = Writer(project.whole.range), Needs()
-    found += differences.of_project(project)
+    found += differences.of_project(project, edition.number, spread=spread)
+    if edition.is_first and edition.number > 1:
+        differences.on_arrival(
+            services, [each for each in services if not _policy(each, once=_is_once(each, services))]
+        )
+    for service in services:
+        _check(service)
+        differences.check_service(service)
+        if service.group != service.name:
+            _check_guest(service, services)
+    owners = [each for each in services if each.group == each.name]
+    networks = [Network(each, count=_count(each), spread=spread) for each in owners]
+    Network.share_numbers(networks)
     out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):
-        out.set(project.whole.keys.get("x-encamp"), **settings)
+        out.set(place, **settings)
         if not spread:
             out.comment("On one node, the groups reach each other by their aliases, at any port.")
             out.set(colocate=True)
+        if node:
+            deploy.constraint(out, place, "node.unique.name", node)
+        if edition.number > 1:
+            out.mapping("meta", {META: str(edition.number)})
+            out.comment("Older nodes do not know all keys of the driver.")
+            deploy.constraint(out, None, f"attr.{ATTRIBUTE}", str(SINCE), ">=")
         with out.block("update"):
             out.set(min_healthy_time="2s")
-        for service in services:
+        for service, network in zip(owners, networks, strict=True):
             with out.block("group", service.name, service.place):
-                _group(out, service, services, needs, spread)
+                _group(out, service, services, needs, network)
     return out, needs
 
 
-def _group(out: Writer, service: Service, services: list[Service], needs: Needs, spread: bool) -> None:
-    _check(service)
-    count = service.get("deploy.replicas", service.get("scale", 1))
+def _count(service: Service) -> int:
+    return int(service.get("deploy.replicas", service.get("scale", 1)))
+
+
+def _is_once(service: Service, services: list[Service]) -> bool:
     awaited = (each.get("depends_on", {}).get(service.name) or {} for each in services)
-    once = service.get("x-encamp.once") or any(
+    return service.get("x-encamp.once") or any(
         _CONDITIONS.get(each.get("condition", "")) == "complete" for each in awaited
     )
-    differences.check_service(service, once=once)
+
+
+def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
+    """The group of a service, and of its guests: the services that use its network."""
+    members = [service, *(each for each in services if each.group == service.name != each.name)]
+    count, once = _count(service), _is_once(service, services)
     out.set(service.at("deploy.replicas"), count=count if count != 1 else None)
     if once:
         out.comment("It runs to completion, and again when it changes.")
         out.set(once=True)
-    _dependencies(out, service)
-    if arch := [*service.get("platform", "").split("/"), ""][1]:
-        with out.block("constraint", place=service.at("platform")):
-            out.line('attribute = "${attr.cpu.arch}"')
-            out.set(value={"x86_64": "amd64", "aarch64": "arm64"}.get(arch, arch))
-    network, storage = Network(service, count=count, spread=spread), Storage(service, needs)
+    elif _may_end(service):
+        out.set(service.at("restart"), may_complete=True)
+    for each in members:
+        _dependencies(out, each, {other.name: other.group for other in services})
+        deploy.placement(out, each)
+    routes = [traefik.routing(each, network) for each in members]
     links = (link.partition(":") for each in services for link in each.get("links", []))
     network.write(
-        out, [alias for name, _, alias in links if name == service.name], has_names=not (once and spread)
+        out,
+        [alias for name, _, alias in links if name == service.name],
+        has_names=not (once and network.spread),
     )
-    storage.read()
-    for label, source in storage.volumes.items():
+    storages = [Storage(each, needs) for each in members]
+    for storage in storages:
+        storage.read()
+    for label, source in {
+        label: source for each in storages for label, source in each.volumes.items()
+    }.items():
         with out.block("volume", label, service.at("volumes")):
             out.set(type="host", source=source)
     _restart(out, service, once=once)
-    if not once:
-        _service(out, service, network)
-    with out.block("task", service.name):
-        out.set(driver="docker")
-        _task(out, service, storage, network.mode)
+    deploy.update(out, members, count, once=once)
+    if not once and service.edition == 1:
+        _service(out, service, routes[0])
+    for each, storage, route in zip(members, storages, routes, strict=True):
+        with out.block("task", each.name, each.place):
+            out.set(driver="docker")
+            _task(out, each, storage, network.mode, route.labels)
+            if each is not service:
+                condition = (each.get("depends_on", {}).get(service.name) or {}).get("condition")
+                with out.block("lifecycle", place=each.at("depends_on")):
+                    out.set(hook="poststart", sidecar=not _may_end(each))
+                    out.set(wait_for_checks=condition == "service_healthy" or None)
+                _restart(out, each, once=False)
+            if not once and each.edition > 1:
+                _service(out, each, route)
+
+
+def _check_guest(service: Service, services: list[Service]) -> None:
+    """A service with `network_mode: service:NAME`."""
+    owners = {each.name: each for each in services if each.group == each.name}
+    owner, where = owners.get(service.group), "network_mode"
+    if service.edition == 1:
+        service.error(where, "network_mode: service:NAME needs edition 2")
+    elif owner is None:
+        message = f'there is no service "{service.group}" with a network of its own'
+        service.error(where, message, nearest(service.group, owners))
+    elif any(_count(each) != 1 or _is_once(each, services) for each in (service, owner)):
+        message = "services that share a network have one replica, and cannot run once"
+        service.error(where, message, "give this service a network of its own")
+    else:
+        message = (
+            f'"{service.name}" is a task in the group "{owner.name}": both are replaced and fail together'
+        )
+        service.warn(where, message)
+    for key in ("ports", "networks", "hostname", "dns", "dns_search", "dns_opt", "deploy.update_config"):
+        if service.get(key):
+            service.error(key, f"{key} belongs to the owner of the network", f'move it to "{service.group}"')
+    if service.get("secrets"):
+        service.error("secrets", "a service in another one's network cannot have secrets", "use env_file")
 
 
 def _check(service: Service) -> None:
@@ -115,30 +186,44 @@ def _check(service: Service) -> None:
         service.warn("build", "the image is not built: nodes pull it")
 
 
-def _dependencies(out: Writer, service: Service) -> None:
-    known = service.project.section("services")
-    linked = dict.fromkeys(each.partition(":")[0] for each in service.get("links", []))
+def _dependencies(out: Writer, service: Service, known: dict[str, str]) -> None:
+    """`known`: the group of each service."""
+    linked = {each.partition(":")[0]: {"restart": True} for each in service.get("links", [])}
     for name, wanted in (linked | service.get("depends_on", {})).items():
         where, condition = f"depends_on.{name}", (wanted or {}).get("condition", "service_started")
         if condition not in _CONDITIONS:
             service.error(where, f'there is no condition "{condition}"', nearest(condition, _CONDITIONS))
+        elif known.get(name) == service.group and service.group != service.name:
+            if name != service.group:
+                service.warn(
+                    where, f'the services in the network of "{service.group}" start at the same time'
+                )
         elif name in known:
             with out.block("depends_on", place=service.at(where)):
-                out.set(group=name, condition=_CONDITIONS[condition])
+                out.set(group=known[name], condition=_CONDITIONS[condition])
+                out.set(restart=(service.edition > 1 and (wanted or {}).get("restart")) or None)
         elif (wanted or {}).get("required", True):
             service.error(
                 where, f'there is no service "{name}", or its profile is not enabled', nearest(name, known)
             )
 
 
+def _policy(service: Service, *, once: bool) -> str:
+    """The restart policy in the form of `restart`; "": none."""
+    policy = service.get("deploy.restart_policy", {})
+    return str(service.get("restart", policy.get("condition", "any" if policy else "no" if once else "")))
+
+
+def _may_end(service: Service) -> bool:
+    return service.edition > 1 and _policy(service, once=False).partition(":")[0] in ("on-failure", *_NO)
+
+
 def _restart(out: Writer, service: Service, *, once: bool) -> None:
     """A service that says nothing gets the defaults of a job, which keep it running."""
     policy = service.get("deploy.restart_policy", {})
-    word, _, limit = service.get(
-        "restart", policy.get("condition", "any" if policy else "no" if once else "")
-    ).partition(":")
+    word, _, limit = _policy(service, once=once).partition(":")
     attempts = int(limit) if re.fullmatch(r"[0-9]{1,9}", limit) else policy.get("max_attempts")
-    if word in ("no", "none", "false"):
+    if word in _NO:
         attempts = 0
     elif word not in ("always", "unless-stopped", "on-failure", "any"):
         if word:
@@ -159,27 +244,41 @@ def _restart(out: Writer, service: Service, *, once: bool) -> None:
             )
         else:
             out.set(mode="fail", attempts=attempts, delay=format_duration(delay_ns) if attempts else None)
-    if attempts is not None:
+    if attempts is not None and service.group == service.name:
         with out.block("reschedule", place=service.at("restart")):
             out.set(attempts=0, unlimited=False)
 
 
-def _service(out: Writer, service: Service, network: Network) -> None:
+def _service_name(text: str) -> str:
+    return re.sub(r"[^A-Za-z0-9]+", "-", text)[:63].strip("-")
+
+
+def _service(out: Writer, service: Service, route: traefik.Routing) -> None:
     check = service.get("healthcheck", {})
-    kind, *words = check.get("test") or [""]
+    kind, *words = service.verbatim(check.get("test")) or [""]
     if kind not in ("", "NONE", "CMD", "CMD-SHELL") or (kind.startswith("CMD") and not words):
         service.error("healthcheck.test", "expected NONE, or CMD or CMD-SHELL and a command")
         return
-    if check.get("start_period", 0) > 180 * NS_PER_S:
-        with out.block("update", place=service.at("healthcheck.start_period")):
-            limit_ns = check["start_period"] + 120 * NS_PER_S
-            out.set(
-                healthy_deadline=format_duration(limit_ns), progress_deadline=format_duration(2 * limit_ns)
-            )
+    name = bare = _service_name(service.name)
+    if service.edition > 1:
+        whole = f"{service.project.name}-{service.name}"
+        name = _service_name(whole if len(whole) <= 63 else f"{whole[:54]}-{zlib.crc32(whole.encode()):08x}")
     with out.block("service"):
-        out.set(name=re.sub(r"[^A-Za-z0-9]+", "-", service.name)[:63].strip("-"), port=network.port)
-        out.set(service.at("labels"), tags=network.tags or None)
+        out.set(name=name, port=route.port, address_mode=route.address_mode)
+        out.set(service.at("labels"), tags=route.tags or None)
+        if name != bare:
+            # Traefik would give a name without tags a router of its own, which has no middlewares
+            out.set(alias=bare, alias_tags=[traefik.DISABLED])
         if kind == "NONE" or check.get("disable"):
+            return
+        if service.group != service.name and _may_end(service):
+            # the group would never become healthy after this task's end
+            if check:
+                service.warn(
+                    "healthcheck",
+                    "the healthcheck has no effect on a task that may end",
+                    "set restart: always",
+                )
             return
         with out.block("check", place=service.at("healthcheck")):
             out.set(name="health", type="script")
@@ -194,9 +293,15 @@ def _service(out: Writer, service: Service, network: Network) -> None:
             out.set(
                 command=command, args=args or None, **times, failures_before_critical=check.get("retries", 3)
             )
+            if check.get("start_period") and service.edition > 1:
+                interval_ns = check.get("start_interval") or min(
+                    check.get("interval") or math.inf, 5 * NS_PER_S
+                )
+                out.set(start_period=format_duration(max(check["start_period"], NS_PER_S)))
+                out.set(start_interval=format_duration(max(int(interval_ns), NS_PER_S)))
 
 
-def _task(out: Writer, service: Service, storage: Storage, network_mode: str) -> None:
+def _task(out: Writer, service: Service, storage: Storage, network_mode: str, routes: dict[str, str]) -> None:
     out.set(service.at("user"), user=service.get("user"))
     signal = service.get("stop_signal", "").upper()
     out.set(
@@ -207,15 +312,19 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str) ->
         service.at("stop_grace_period"),
         kill_timeout=format_duration(service.get("stop_grace_period", 10 * NS_PER_S)),
     )
+    if service.edition > 1 and service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
+        out.set(full_kill_timeout=True)
     with out.block("config"):
         for key, values in _config(service, storage, network_mode):
-            out.set(service.at(key), **{name: each for name, each in values.items() if each})
+            out.set(
+                service.at(key), **{name: service.verbatim(each) for name, each in values.items() if each}
+            )
         labels = {
             key: each or ""
             for key, each in service.get("labels", {}).items()
             if not key.startswith("traefik.")
         }
-        out.mapping("labels", labels, service.at("labels"))
+        out.mapping("labels", service.verbatim(labels) | routes, service.at("labels"))
         out.mapping("sysctl", service.get("sysctls", {}), service.at("sysctls"))
         out.mapping("storage_opt", service.get("storage_opt", {}), service.at("storage_opt"))
         limits = {
@@ -227,6 +336,12 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str) ->
         out.mapping("logging", {key: each for key, each in logging.items() if each}, service.at("logging"))
         if service.get("healthcheck.test") or service.get("healthcheck.disable"):
             out.mapping("healthchecks", {"disable": True})
+        elif service.edition > 1:
+            given = service.get("healthcheck", {}).items()
+            timings = {
+                key: each if key == "retries" else format_duration(each) for key, each in given if each
+            }
+            out.mapping("healthchecks", timings, service.at("healthcheck"))
         for device in service.listed("devices"):
             plain = device.plain()
             with out.block("devices", place=device.range):
@@ -236,7 +351,7 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str) ->
                     cgroup_permissions=plain.get("permissions"),
                 )
         storage.write(out, "mount")
-    out.mapping("env", service.get("environment", {}), service.at("environment"))
+    out.mapping("env", service.verbatim(service.get("environment", {})), service.at("environment"))
     _resources(out, service)
     storage.write(out, "volume_mount", "template")
 
@@ -246,7 +361,8 @@ def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple
     entrypoint = service.get("entrypoint")
     return [
         ("image", {"image": service.get("image") or "none"}),
-        ("pull_policy", {"force_pull": service.get("pull_policy") == "always"}),
+        ("pull_policy", _pull_policy(service)),
+        ("cpus", {"cpus": service.edition > 1 and _cpu_limit(service)}),
         # the engine clears the image's entry point only for one empty word
         ("entrypoint", {"entrypoint": [""] if entrypoint == [] else entrypoint}),
         ("command", {"args": service.get("command")}),
@@ -264,11 +380,25 @@ def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple
     ]
 
 
+def _pull_policy(service: Service) -> dict[str, Any]:
+    policy = service.get("pull_policy", "missing")
+    if service.edition == 1:
+        return {"force_pull": policy == "always"}
+    if re.fullmatch(r"daily|weekly|refresh|every_\w+", policy):
+        service.warn("pull_policy", f"pull_policy {policy} is treated as always")
+        policy = "always"
+    return {"pull_policy": "missing" if policy in ("if_not_present", "build") else policy}
+
+
+def _cpu_limit(service: Service) -> float:
+    return float(service.get("deploy.resources.limits.cpus") or service.get("cpus", 0))
+
+
 def _resources(out: Writer, service: Service) -> None:
     limits, reserved = (service.get(f"deploy.resources.{key}", {}) for key in ("limits", "reservations"))
     most_mb = math.ceil(limits.get("memory", service.get("mem_limit", 0)) / 2**20)
     least_mb = math.ceil(reserved.get("memory", service.get("mem_reservation", 0)) / 2**20)
-    cpus = reserved.get("cpus") or limits.get("cpus") or service.get("cpus")
+    cpus = reserved.get("cpus") or (service.edition == 1 and _cpu_limit(service))
     with out.block("resources", place=service.at("deploy.resources")):
         if cpus:
             out.comment(f"A share of the processors, not a limit: {_CPU_MHZ} MHz for each of `cpus`.")

@@ -6,33 +6,33 @@ Not here: keys that are refused, and warnings that arise while one entry is conv
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from daemon.compose.keys import IGNORED
 from daemon.compose.project import Project
 from daemon.compose.service import Service
+from daemon.compose.traefik import is_routed, labels_of
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, warning
 from daemon.jobspec.source import Range
 from daemon.model.base import NS_PER_S
+from daemon.model.job import KILL_TIMEOUT_MAX_S
 
-#: the default of the agent's `max_kill_timeout`.
-_KILL_MAX_S = 30
 #: the path of a mapping, in which `*` is any entry; its keys that have no effect; and what to do instead.
 _NO_EFFECT = (
     ("services.*", IGNORED, ""),
+    ("services.*.deploy", "endpoint_mode rollback_config", ""),
     (
-        "services.*.deploy",
-        "endpoint_mode placement update_config rollback_config",
-        "convert the file, and use constraint and update blocks",
+        "services.*.deploy.placement",
+        "preferences max_replicas_per_node",
+        "convert the file, and use a spread block",
     ),
+    ("services.*.deploy.update_config", "max_failure_ratio", ""),
     ("services.*.deploy.restart_policy", "window", ""),
     ("services.*.deploy.resources.limits", "devices", "move it to reservations"),
     ("services.*.deploy.resources.reservations", "pids", "move it to limits"),
     ("services.*.deploy.resources.reservations.devices.*", "device_ids options", ""),
     ("services.*.gpus.*", "device_ids options", ""),
-    ("services.*.depends_on.*", "restart", "after an update, run `encamp job restart -group SERVICE JOB`"),
-    ("services.*.healthcheck", "start_interval", ""),
     ("services.*.networks.*", "priority gw_priority driver_opts interface_name", ""),
     ("services.*.volumes.*", "image", ""),
     ("services.*.volumes.*.bind", "selinux", "set volumes.selinuxlabel in the agent's docker plugin"),
@@ -40,12 +40,19 @@ _NO_EFFECT = (
     ("services.*.volumes.*.volume", "labels", ""),
     ("volumes.*", "labels", ""),
     ("volumes.*.external", "name", "write `external: true`, with `name:` beside it"),
-    ("networks.*", "name driver driver_opts labels ipam attachable enable_ipv4 enable_ipv6", ""),
+    ("networks.*", "driver driver_opts labels ipam attachable enable_ipv4 enable_ipv6", ""),
     ("secrets.*", "name", "an external secret is the variable's item with the key of this entry"),
     ("secrets.*.external", "name", "an external secret is the variable's item with the key of this entry"),
     ("secrets.*", "driver driver_opts labels template_driver", ""),
     ("configs.*", "name driver driver_opts labels template_driver", ""),
 )
+_NO_EFFECT_IN_EDITION_1 = (
+    ("services.*.deploy", "placement", "opt in to edition 2"),
+    ("services.*.depends_on.*", "restart", "opt in to edition 2"),
+    ("services.*.healthcheck", "start_interval", "opt in to edition 2"),
+)
+#: it does not know the label `loadbalancer.server.url`.
+_OLD_TRAEFIK = re.compile(r"(.*/)?traefik:v?([12]|3\.[0-3])\b.*")
 #: values that ask for what happens anyway.
 _NEUTRAL = {
     "restart": False,
@@ -56,9 +63,9 @@ _NEUTRAL = {
 }
 
 
-def of_project(project: Project) -> Iterator[Diagnostic]:
+def of_project(project: Project, edition: int, *, spread: bool) -> Iterator[Diagnostic]:
     """Warnings about keys without effect, and about networks."""
-    for path, keys, advice in _NO_EFFECT:
+    for path, keys, advice in _NO_EFFECT + (_NO_EFFECT_IN_EDITION_1 if edition == 1 else ()):
         named = [word for word in path.split(".")[2:] if word != "*"]
         for mapping in _mappings(project.whole, path.split(".")):
             for key in keys.split():
@@ -66,15 +73,10 @@ def of_project(project: Project) -> Iterator[Diagnostic]:
                     message = f"{'.'.join([*named, key])} has no effect"
                     yield warning(message, _place(mapping, key), suggestion=advice)
     networks = project.section("networks")
-    for name, network in networks.items():
-        place, plain = _place(project.whole.data["networks"], name), network.plain()
-        if plain.get("external"):
-            advice = "other jobs reach a published port by the name SERVICE.service.encamp"
-            yield warning(f'the external network "{name}" is not joined', place, suggestion=advice)
-        elif len(networks) > 1 or plain.get("internal"):
-            yield warning(
-                f'the network "{name}" isolates nothing: all allocations of a node share one', place
-            )
+    for name, network in networks.items() if spread else ():
+        if len(networks) > 1 or network.plain().keys() & {"external", "internal", "name"}:
+            message = f'with spread, the network "{name}" isolates nothing, and leads to no other project'
+            yield warning(message, _place(project.whole.data["networks"], name))
 
 
 def _place(mapping: Value, key: str) -> Range:
@@ -91,31 +93,66 @@ def _mappings(value: Value, path: list[str]) -> Iterator[Value]:
                 yield from _mappings(inner, path[1:])
 
 
-def check_service(service: Service, *, once: bool) -> None:
-    """Add the warnings about keys that have another effect. `once`: the service runs to completion."""
-    if service.get("stop_grace_period", 0) > _KILL_MAX_S * NS_PER_S:
-        message = f"a node waits at most {_KILL_MAX_S}s for a container to stop, unless its agent allows more"
-        service.warn("stop_grace_period", message, "raise client.max_kill_timeout")
-    for key in ("restart", "deploy.restart_policy.condition"):
-        if not once and service.get(key, "").partition(":")[0] in ("on-failure", "no", "none", "false"):
-            advice = "if the service is meant to end, add `x-encamp: {once: true}`"
-            service.warn(key, "an exit with the code 0 counts as a failure, too", advice)
-    check = service.get("healthcheck", {})
-    if check.keys() & {"interval", "timeout", "retries"} and not (check.get("test") or check.get("disable")):
-        message = "without a test, the image's HEALTHCHECK keeps its own interval, timeout and retries"
-        service.warn("healthcheck", message, "repeat the image's test here")
-    _check_pull_policy(service)
-
-
-def _check_pull_policy(service: Service) -> None:
-    policy = service.get("pull_policy", "always")
-    is_latest = re.fullmatch(r"(.*/)?[^:@/]*(:latest)?", service.get("image", ""))
-    if policy == "always" or (policy in ("missing", "if_not_present") and not is_latest):
+def check_service(service: Service) -> None:
+    """Add the warnings about keys that have another effect."""
+    if service.edition == 1:
+        if service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
+            message = (
+                f"in edition 1, a node waits at most {KILL_TIMEOUT_MAX_S}s, unless its agent allows more"
+            )
+            service.warn("stop_grace_period", message, "raise client.max_kill_timeout")
         return
-    if is_latest:
-        message = f"pull_policy {policy} has no effect: the tag latest is pulled at every start"
-        service.warn("pull_policy", message, "give the image another tag")
-    else:
+    if (
+        service.get("healthcheck.start_interval")
+        and service.get("healthcheck.test")
+        and not service.get("healthcheck.start_period")
+    ):
+        service.warn("healthcheck.start_interval", "start_interval has no effect without start_period")
+    if any(key.lower().startswith(("traefik.tcp.", "traefik.udp.")) for key in labels_of(service)):
         service.warn(
-            "pull_policy", f"pull_policy {policy} has no effect: the image is pulled if a node lacks it"
+            "labels", "only Traefik's Nomad provider gets TCP and UDP routers, not its Docker provider"
         )
+    has_socket = any(each.get("source", "").endswith("docker.sock") for each in service.get("volumes", []))
+    if has_socket and _OLD_TRAEFIK.fullmatch(service.get("image", "")):
+        message = "the Docker provider of this Traefik cannot find the addresses of the containers"
+        service.warn("image", message, "use Traefik 3.4 or newer, or its Nomad provider")
+
+
+def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
+    """Add the warnings for a project's first deployment. The file is not wrong, so updates do not repeat them."""
+
+    def warn(concerned: Iterable[Service], key: str, message: str, advice: str) -> None:
+        if found := list(concerned):
+            found[0].warn(key, f"{', '.join(each.name for each in found)}: {message}", advice)
+
+    def is_shared(service: Service) -> bool:
+        networks = service.project.section("networks")
+        return any(
+            networks[each].plain().get("external")
+            for each in networks.keys() & (service.get("networks") or ["default"])
+        )
+
+    warn(
+        without_policy,
+        "restart",
+        "without `restart`, encamp restarts a service, even after the exit code 0",
+        'if it is meant to end, set `restart: "no"`',
+    )
+    warn(
+        filter(is_shared, services),
+        "networks",
+        "an external network leads only to encamp's projects of edition 2 in this namespace and on this node",
+        "with several nodes, set the same `x-encamp: {node: NAME}` in these projects",
+    )
+    warn(
+        (each for each in services if is_routed(each) and not each.get("ports")),
+        "labels",
+        "Traefik must run on this node, in the host's network or in one that it shares with the service",
+        "for a Traefik on another node, publish the port with `ports`",
+    )
+    warn(
+        (each for each in services if each.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S),
+        "stop_grace_period",
+        "stop_grace_period is cut short in a restricted namespace, and on a node that sets a lower max_kill_timeout",
+        "",
+    )

@@ -17,7 +17,7 @@ oom_kill_disable cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt
 #: key -> what to do instead.
 REFUSED = {
     "volumes_from": "mount the same named volumes in both services",
-    "external_links": "use the name of the other job's service: NAME.service.encamp",
+    "external_links": "put both services into an external network, and use the other one's name",
     "label_file": "write the labels into the file",
     "use_api_socket": "mount /var/run/docker.sock",
     **dict.fromkeys(("post_start", "pre_stop"), "convert the file, and add a task with a lifecycle block"),
@@ -97,7 +97,13 @@ _DEPLOY = keyed(
             {"condition": f.text, "max_attempts": f.integer} | forms(f.duration, "delay window")
         ),
         **forms(f.text, "mode endpoint_mode"),
-        **forms(f.anything, "placement update_config rollback_config"),
+        "placement": keyed({"constraints": _TEXTS} | forms(f.anything, "preferences max_replicas_per_node")),
+        "update_config": keyed(
+            {"parallelism": f.integer, "max_failure_ratio": f.anything}
+            | forms(f.duration, "delay monitor")
+            | forms(f.text, "order failure_action")
+        ),
+        "rollback_config": f.anything,
     }
 )
 _LIMIT = keyed(
@@ -161,7 +167,8 @@ FILE = keyed(
             )
         ),
         "x-encamp": keyed(
-            {"spread": f.flag, "namespace": f.text, "node_pool": f.text, "datacenters": _TEXTS}
+            {"spread": f.flag, "edition": f.integer, "datacenters": _TEXTS}
+            | forms(f.text, "namespace node_pool node")
         ),
     }
 )

@@ -1,8 +1,9 @@
-"""Converts how a service is reached: its names, its ports, and its labels for Traefik. Pure."""
+"""Converts how a service is reached: its names, its networks and its ports. Pure."""
 
 from __future__ import annotations
 
-import re
+from collections import defaultdict
+from collections.abc import Iterable
 from typing import Any
 
 from daemon.compose import forms
@@ -13,16 +14,13 @@ from daemon.jobspec.diagnostics import DiagnosticError
 from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
 
-_TRAEFIK_PORT = re.compile(r"traefik\.\w+\.services\.[^.]+\.loadbalancer\.server\.port", re.IGNORECASE)
-_TRAEFIK_SERVICE = re.compile(r"traefik\.\w+\.routers\.[^.]+\.service=([^@]+)", re.IGNORECASE)
-
 
 class Network:
-    """The `network` block of one service, and the attributes of its `service` block."""
+    """The `network` block of one service."""
 
     def __init__(self, service: Service, *, count: int, spread: bool) -> None:
         self._service = service
-        self._count, self._spread = count, spread
+        self._count, self.spread = count, spread
         self.mode = service.get("network_mode", "bridge")
         #: label -> attributes and place.
         self._ports: dict[str, tuple[dict[str, Any], Range]] = {}
@@ -32,62 +30,44 @@ class Network:
             service.error(
                 "network_mode",
                 f'the network_mode "{self.mode}" is not supported',
-                "convert the file without it, and move the task into the other group",
+                "use bridge, host, none or service:NAME",
             )
+        self._segments = (
+            _segments(service) if service.edition > 1 and self.mode == "bridge" and not spread else {}
+        )
         for entry in service.listed("ports") if self.mode == "bridge" else ():
-            self._guarded(entry, entry.plain())
+            if self._segments and all(each["internal"] for each in self._segments.values()):
+                service.warn(
+                    entry,
+                    "as in Compose, the port is not published: all networks of the service are internal",
+                )
+            else:
+                self._guarded(entry, entry.plain())
         if spread and self.mode == "bridge":
             # other nodes reach the service at the node's address, so each port must keep its number there
-            inner = [(each, str(each.plain().get("target"))) for each in service.listed("ports")]
-            for entry, span in (
-                *inner,
-                *((each, each.data.partition("/")[0]) for each in service.listed("expose")),
-            ):
+            for entry in (*service.listed("ports"), *service.listed("expose")):
+                given = entry.plain()
+                text = (
+                    given if isinstance(given, str) else f"{given.get('target')}/{given.get('protocol', '')}"
+                )
+                span, _, protocol = text.partition("/")
                 before = len(self._ports)
                 for port in forms.numbers(entry, span):
-                    self._guarded(entry, {"target": port, "published": str(port)})
+                    if service.edition > 1 and self._ports.get(f"p{port}", ({},))[0].get("loopback"):
+                        service.warn(
+                            entry, "with spread, the other services cannot reach a port at 127.0.0.1"
+                        )
+                        continue
+                    self._guarded(
+                        entry, {"target": port, "published": str(port), "protocol": protocol or "tcp"}
+                    )
                 if len(self._ports) > before:
                     service.warn(entry, f"with spread, other machines can reach the port {span} of the node")
-        labels = service.get("labels", {}) | service.get("deploy.labels", {})
-        wanted = [value for key, value in labels.items() if _TRAEFIK_PORT.fullmatch(key)]
-        #: Traefik takes the port of the service, so the label with the container's port must go.
-        self.tags = [
-            f"{key}={value or ''}"
-            for key, value in labels.items()
-            if key.startswith("traefik.")
-            and not _TRAEFIK_PORT.fullmatch(key)
-            and key != "traefik.docker.network"
-        ]
-        if len(set(wanted)) > 1:
-            service.error(
-                "labels",
-                "Traefik gets only one port of a service",
-                "convert the file, and add a service block for each port",
-            )
-        exposed = [each.data.partition("/")[0] for each in service.listed("expose") if self.tags]
-        self.port = self._label_of(
-            next((each for each in (*wanted, *exposed) if each and each.isdecimal()), "")
-        )
-        if self.tags and "traefik.enable=false" not in self.tags:
-            self._check_traefik()
 
-    def _check_traefik(self) -> None:
-        service = self._service
-        if self.port is None:
-            service.warn("labels", "Traefik gets no port of this service", "list the port in `expose`")
-        for tag in self.tags:
-            found = _TRAEFIK_SERVICE.fullmatch(tag)
-            if (
-                found
-                and found[1] != service.name
-                and not any(f".services.{found[1]}." in each for each in self.tags)
-            ):
-                message = f'Traefik gets no service "{found[1]}" from these labels'
-                service.warn(
-                    "labels",
-                    message,
-                    "remove the router's `service` label, unless it means another container",
-                )
+    @property
+    def first_port(self) -> str | None:
+        """Its label."""
+        return next(iter(self._ports), None)
 
     def _guarded(self, entry: Value, port: dict[str, Any]) -> None:
         try:
@@ -104,7 +84,7 @@ class Network:
         if len(published) > 1:
             self._service.warn(entry, "the port gets a dynamic number, which may be outside of this range")
         static = published[0] if len(published) == 1 else 0
-        if static and self._count > 1 and not self._spread:
+        if static and self._count > 1 and not self.spread:
             forms.refuse(
                 entry,
                 f"{self._count} replicas on one node cannot all have the port {static}",
@@ -117,30 +97,54 @@ class Network:
                 f"a port cannot be published at {address} only",
                 "convert the file, and give the port a host_network",
             )
-        # a port is mapped for both TCP and UDP
+        protocol = port.get("protocol", "tcp").lower() if self._service.edition > 1 else None
+        if protocol not in ("tcp", "udp", None):
+            forms.refuse(entry, f"a port cannot be published for {protocol}", "use tcp or udp")
+        if ":" in address:
+            self._service.warn(
+                entry, f"the port is published at {'127.0.0.1' if is_loopback else 'IPv4 addresses, too'}"
+            )
+        new = {"static": static or None, "to": target, "loopback": is_loopback or None, "protocol": protocol}
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
-        if label in self._ports and (self._ports[label][0]["static"] or 0) != static:
+        same = ("static", "loopback") if protocol else ("static",)
+        while label in self._ports and any(self._ports[label][0][key] != new[key] for key in same):
             label += "_too"
-        if label in self._ports and bool(self._ports[label][0]["loopback"]) != is_loopback:
+        known, _ = self._ports.setdefault(label, (new, entry.range))
+        if known["protocol"] != protocol:
+            known["protocol"] = None
+        if known["loopback"] != new["loopback"]:
             self._service.warn(entry, "this port gets the address of the earlier entry, for both TCP and UDP")
-        self._ports.setdefault(
-            label, ({"static": static or None, "to": target, "loopback": is_loopback or None}, entry.range)
-        )
 
-    def _label_of(self, target: str) -> str | None:
-        """The port of the service: the one that leads to this port of the container, or else the first."""
-        if not target or self.mode != "bridge":
-            return target or next(iter(self._ports), None)
+    def label_of(self, target: str, protocol: str, *, publish: bool) -> str | None:
+        """The port at which other nodes reach this one of the container. `publish`: add it if it is missing."""
+        if not target.isdecimal():
+            return None
+        number, service = int(target[:6]), self._service
         for label, (port, _) in self._ports.items():
-            if port["to"] == int(target[:6]) and not port["loopback"]:
+            if port["to"] == number and not port.get("loopback") and port["protocol"] in (protocol, None):
                 return label
-        self._ports["traefik"] = {"to": int(target[:6])}, self._service.at("labels")
-        self._service.warn(
+        if not publish:
+            return None
+        label, only = ("traefik", None) if service.edition == 1 else (f"traefik_{protocol}{number}", protocol)
+        self._ports[label] = {"to": number, "protocol": only}, service.at("labels")
+        service.warn(
             "labels",
             f"the port {target} is published at a dynamic port, where other machines reach it without passing Traefik",
             "if Traefik authenticates its users, keep other machines away from the node's dynamic ports",
         )
-        return "traefik"
+        return label
+
+    @staticmethod
+    def share_numbers(networks: Iterable[Network]) -> None:
+        """Let a TCP port and a UDP port have one number; the scheduler counts only numbers."""
+        by_number = defaultdict(list)
+        for network in networks:
+            for port, _ in network._ports.values():
+                by_number[port.get("static")].append(port)
+        for number, ports in by_number.items():
+            if number and sorted(str(each["protocol"]) for each in ports) == ["tcp", "udp"]:
+                for each in ports:
+                    each["ignore_collision"] = True
 
     def write(self, out: Writer, links: list[str], *, has_names: bool) -> None:
         """`links`: the names that other services give to this one."""
@@ -149,8 +153,10 @@ class Network:
             filter(None, (service.get("hostname"), service.get("hostname") and service.get("domainname")))
         )
         names = [service.name, service.get("container_name"), service.get("hostname"), *links]
+        if self._segments and self._count == 1 and not service.get("container_name"):
+            names.append(f"{service.project.name}-{service.name}-1")
         for label, attachment in service.get("networks", {}).items():
-            names += (attachment or {}).get("aliases", [])
+            names += [] if self._segments else (attachment or {}).get("aliases", [])
             if (attachment or {}).keys() & {"ipv4_address", "ipv6_address", "mac_address", "link_local_ips"}:
                 service.error(
                     f"networks.{label}", "an allocation cannot have a fixed address", "use its name"
@@ -164,9 +170,11 @@ class Network:
         with out.block("network", place=service.at("network_mode")):
             out.set(mode=self.mode)
             if self.mode == "bridge":
-                aliases = dict.fromkeys(each.lower() for each in names if each and ALIAS.fullmatch(each))
-                out.set(aliases=list(aliases) if has_names else None)
+                out.set(aliases=_aliases(names) if has_names else None)
                 out.set(service.at("hostname"), hostname=hostname.replace("_", "-") or None)
+            for name, values in self._segments.items():
+                with out.block("segment", name, service.at("networks")):
+                    out.set(**values)
             for label, (values, place) in self._ports.items():
                 with out.block("port", label, place):
                     out.set(**values)
@@ -180,3 +188,22 @@ class Network:
             service.warn("dns", "these name servers do not know the names of the other services")
         if self.mode != "bridge" and len(service.project.section("services")) > 1:
             service.warn("network_mode", "this service and the others cannot reach each other by name")
+
+
+def _aliases(names: Iterable[str | None]) -> list[str]:
+    return list(dict.fromkeys(each.lower() for each in names if each and ALIAS.fullmatch(each)))
+
+
+def _segments(service: Service) -> dict[str, dict[str, Any]]:
+    """The attributes of a `segment` for each network, by the name that Compose gives that network."""
+    project, found = service.project, {}
+    networks = project.section("networks")
+    for label, attachment in (service.get("networks") or {"default": None}).items():
+        declared = networks[label].plain() if label in networks else {}
+        external = declared.get("external")
+        name = declared.get("name") or (isinstance(external, dict) and external.get("name"))
+        found[str(name or (label if external else f"{project.name}_{label}"))] = {
+            "aliases": _aliases((attachment or {}).get("aliases", [])) or None,
+            "internal": declared.get("internal") or None,
+        }
+    return found

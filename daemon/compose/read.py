@@ -6,6 +6,7 @@ from msgspec import field
 from msgspec.structs import replace
 
 from daemon.compose.convert import convert
+from daemon.compose.edition import LookUp, choose
 from daemon.compose.project import Options, load
 from daemon.compose.storage import Needs
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, warning
@@ -23,8 +24,8 @@ class ComposeResult(ParseResult, frozen=True):
     included: frozenset[str] = frozenset()
 
 
-def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
-    """Read a Compose file, and the files that it names."""
+def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | None = None) -> ComposeResult:
+    """Read a Compose file, and the files that it names. `look_up` asks the cluster, and raises its errors."""
     source, found = decode_text(data, name)
     try:
         if not found:
@@ -38,7 +39,7 @@ def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
                     )
                 )
             project = load(source, options, found)
-            out, needs = convert(project, found)
+            out, needs = convert(project, choose(project, look_up, found), found)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):

@@ -13,13 +13,25 @@ from daemon.jobspec.source import Range
 class Service:
     """A service of a project, in its long form."""
 
-    def __init__(self, project: Project, name: str, found: list[Diagnostic]) -> None:
+    def __init__(self, project: Project, name: str, found: list[Diagnostic], edition: int) -> None:
+        self.edition = edition
         self.project = project
         self.name = name
         self.value = project.section("services")[name]
         self.place = project.whole.data["services"].keys.get(name, self.value.range)
         self.found = found
         self._plain = self.value.plain()
+        kind, _, other = self.get("network_mode", "").partition(":")
+        #: the group of its task: that of the service whose network it uses.
+        self.group: str = other if kind == "service" else name
+
+    def verbatim(self, data: Any) -> Any:
+        """The texts in a form that the node's interpolation turns back into them."""
+        if isinstance(data, dict):
+            return {key: self.verbatim(each) for key, each in data.items()}
+        if isinstance(data, list):
+            return [self.verbatim(each) for each in data]
+        return data.replace("${", "${char.dollar}{") if isinstance(data, str) and self.edition > 1 else data
 
     def get(self, path: str, default: Any = None) -> Any:
         """The plain value at a path such as `deploy.replicas`."""

@@ -118,6 +118,8 @@ def write(folder, project):
     return Options([str(each) for each in folder.glob("override.yaml")], environment=ENVIRONMENT)
 
 
-def read(folder, project):
+def read(folder, project, look_up=None):
     options = write(folder, project)
-    return read_compose((folder / "compose.yaml").read_bytes(), str(folder / "compose.yaml"), options)
+    return read_compose(
+        (folder / "compose.yaml").read_bytes(), str(folder / "compose.yaml"), options, look_up
+    )

@@ -188,6 +188,9 @@ class Run:
         Returns the mark by which `finish` knows that no other run has come between; "" if nothing is to be removed.
         """
         record, actions = self.record, {key: difference.action for key, difference in changes}
+        for job in self.jobs:
+            if actions.get(job.key) == UPDATE:
+                job.pull(self.session, record.keep_lock)
         created = {
             key
             for each in self.declared

@@ -30,6 +30,7 @@ from daemon.cli.apply.resources import (
 )
 from daemon.cli.apply.unread import FILES_MAX, Unread, is_inside, search, top_level
 from daemon.cli.console import Console
+from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
 from daemon.jobspec.diagnostics import Diagnostic, Severity, render
@@ -40,6 +41,7 @@ from daemon.model.errors import InvalidInput
 from daemon.model.volume import DynamicVolume
 
 if TYPE_CHECKING:
+    from daemon.compose.edition import Deployed
     from daemon.compose.read import ComposeResult
 
 _SPEC = re.compile(rf"(.+)\.({'|'.join(NAMED)}|volume)\.(?:hcl|json)")
@@ -67,6 +69,8 @@ class Folder:
     region: str = ""
     #: the kinds that are left out, with a warning.
     skipped: tuple[str, ...] = ()
+    #: the cluster that decides the editions of Compose projects; None where only the keys matter.
+    session: Session | None = None
     _errors: list[str] = field(default_factory=list, init=False)
     _warnings: list[Diagnostic] = field(default_factory=list, init=False)
     _left_out: list[Path] = field(default_factory=list, init=False)
@@ -116,7 +120,9 @@ class Folder:
         if not path.is_absolute() or not is_inside(path, self.root) or not os.path.isdir(path):
             return None
         settings = Settings(region=region, namespace=namespace)
-        return dataclasses.replace(self, path=path, settings=settings, skipped=(), region=region)
+        return dataclasses.replace(
+            self, path=path, settings=settings, skipped=(), region=region, session=None
+        )
 
     def survey(self, at_each: Callable[[], None]) -> tuple[set[Key], list[Unread]]:
         """What the folder declares, and what else it may declare. Prints nothing, whatever its errors."""
@@ -253,7 +259,13 @@ class Folder:
         # one name for all projects of the folder would merge them
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
         options = Options(overrides, default_name=name, environment=environment, root=self.root)
-        return read_compose(self._data(file), str(file), options)
+        return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
+
+    def _deployed(self, namespace: str, name: str) -> Deployed:
+        from daemon.cli.compose_update import deployed
+
+        assert self.session is not None
+        return deployed(self.session, namespace or self._namespace, name)
 
     def _compose(self, file: Path, name: str) -> Iterator[Resource]:
         from daemon.compose.variables import IS_UNSET
@@ -265,6 +277,7 @@ class Folder:
             unset = (each for each in result.warnings if each.summary.endswith(IS_UNSET))
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
+        declared.outdated = []
         yield from needed(declared.job, result.needs, declared.key.region)
         yield declared
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -280,6 +280,15 @@ class DeclaredJob(Resource):
     is_written: bool = False
     #: the evaluation of that write, until it is known to have ended.
     eval_id: str = ""
+    #: of a Compose project: the allocations that `pull` has found to run an old image.
+    outdated: list[str] | None = None
+
+    def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
+        """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
+        if self.outdated is not None:
+            from daemon.cli.compose_update import pull_first
+
+            self.outdated = pull_first(session, self.job, meanwhile)
 
     @property
     def keys(self) -> tuple[Key, ...]:
@@ -339,6 +348,10 @@ class DeclaredJob(Resource):
             jobs.JOB_REGISTER, job=self.job, submission=self.source, timeout_s=_JOB_S, **wish
         )
         self.is_written, self.eval_id = True, answer.eval_id
+        if self.outdated:
+            from daemon.cli.compose_update import replace_outdated
+
+            self.eval_id = replace_outdated(session, self.job, self.outdated) or self.eval_id
         for warning in answer.warnings:
             session.console.warn(f"{self.key}: {warning}")
         return answer.job_modify_index
@@ -346,6 +359,8 @@ class DeclaredJob(Resource):
 
 def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
     """The volumes and variables of a Compose project."""
+    groups = (each for each in job.task_groups if each.count and (job.colocate or each.volumes))
+    constraints = dict.fromkeys((*job.constraints, *(each for group in groups for each in group.constraints)))
     for name, is_own in needs.volumes.items():
         spec = DynamicVolume(
             id=str(uuid.uuid4()),
@@ -354,7 +369,7 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
             node_pool=job.node_pool,
             plugin_id=MKDIR,
             capabilities=USUAL_CAPABILITIES,
-            constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"),),
+            constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"), *constraints),
             # as in Docker; the directory above it is closed
             parameters={"mode": "0755"},
             revision=1,

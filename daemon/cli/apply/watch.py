@@ -26,7 +26,7 @@ from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
 from daemon.model.enums import JobHealth
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, InvalidInput
 
 #: the most characters of an error that the record keeps.
 _ERROR_MAX = 2000
@@ -88,10 +88,15 @@ class Watch:
             record, origin = Record(session, self.of.name), self.of.source.removesuffix(f" {self.path}")
             folder = Folder(
                 checkout / self.path, self.settings, self.console, {}, record.home,
-                root=str(checkout), origin=origin, commit=commit, skipped=self.skipped,
+                root=str(checkout), origin=origin, commit=commit, skipped=self.skipped, session=session,
             )  # fmt: skip
             before, self._done = self._done, commit
-            declared = folder.read()
+            try:
+                declared = folder.read()
+            except EncampError as error:
+                # only errors in the files are final; reading a Compose file also asks the servers
+                self._done = commit if isinstance(error, InvalidInput) else before
+                raise
             self._done = before
             with record.locked():
                 self.of.claim(record, prune=self.prune is not Prune.NEVER)

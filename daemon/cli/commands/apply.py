@@ -132,7 +132,9 @@ def apply(
     of, commit = ApplySet.of(location, name, location), git.commit_of(Path(source))
     with connect.session(settings, console) as session:
         record = Record(session, of.name)
-        folder = Folder(Path(source), settings, console, os.environ, record.home, commit=commit)
+        folder = Folder(
+            Path(source), settings, console, os.environ, record.home, commit=commit, session=session
+        )
         run = Run(session, record, folder, folder.read(), when)
         if not run.declared and when is Prune.NEVER:
             raise InvalidInput(

@@ -8,6 +8,7 @@ import time
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
@@ -80,24 +81,28 @@ def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
     console = Console(settings.color)
     console.progress_to_stderr = bool(wishes["json_output"])
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
-    job, source, needs = job_file.load(console, settings, file=file, **given)
+    job, source, needs = job_file.load(console, settings, file=file, is_offline=output, **given)
     if output:
         console.json({"Job": job})
         return 0
     with connect.session(settings, console) as session:
+        outdated = []
         if needs is not None:
             from daemon.cli.apply.resources import needed
+            from daemon.cli.compose_update import pull_first
 
+            outdated = pull_first(session, job)
             for each in needed(job, needs):
                 if each.compare(session).action:
                     each.write(session)
-        return _submit(session, job, source, **wishes)
+        return _submit(session, job, source, outdated, **wishes)
 
 
 def _submit(
     session: Session,
     job: Job,
     source: JobSource,
+    outdated: list[str],
     *,
     check_index: int | None,
     detach: bool,
@@ -122,6 +127,10 @@ def _submit(
     )
     for warning in answer.warnings:
         session.console.warn(warning)
+    if outdated:
+        from daemon.cli.compose_update import replace_outdated
+
+        answer = replace(answer, eval_id=replace_outdated(session, job, outdated) or answer.eval_id)
     if answer.rollout_id and not detach:
         from daemon.cli.following import rollout
 

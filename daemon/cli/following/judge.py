@@ -121,6 +121,17 @@ class HealthJudge(Struct):
                 # it may have completed in an earlier version
                 complete = complete and all(each.client_terminal for each in mine)
                 continue
+            if group.may_complete:
+                # what has completed is not updated to a version that a scaling or a revert has made
+                earlier = (
+                    each
+                    for each in allocs
+                    if each.task_group == group.name and each.job_version < self.version
+                )
+                wanted -= sum(
+                    each.client_status == ClientStatus.COMPLETE and not each.server_terminal
+                    for each in earlier
+                )
             if group.name in ruled:
                 # the deployment counts only the nodes' health reports
                 healthy = sum(_said(each) is True for each in mine)
@@ -166,6 +177,8 @@ class HealthJudge(Struct):
         return Verdict(Outcome.HEALTHY, f'Job "{self.job.id}" is up: {text}')
 
     def _is_healthy(self, now_s: float, alloc: Allocation, group: TaskGroup) -> bool:
+        if group.may_complete and alloc.client_status == ClientStatus.COMPLETE:
+            return True
         if not alloc.all_run:
             self._running.pop(alloc.id, None)
             return False

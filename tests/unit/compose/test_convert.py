@@ -69,26 +69,39 @@ def test_a_spread_project_has_each_listed_port_at_its_own_number(job):
     ("name", "group", "aliases"),
     [
         ("names", "app", ("app", "shop_app", "front")),
-        ("links", "db", ("db", "database")),
-        ("networks", "app", ("app", "www")),
+        ("links", "db", ("db", "database", "shop-db-1")),
+        ("networks", "app", ("app", "shop-app-1")),
     ],
 )
 def test_all_names_of_a_service_are_aliases(job, name, group, aliases):
     assert job(name).group(group).networks[0].aliases == aliases
 
 
-def test_traefik_gets_the_port_that_leads_to_the_one_in_its_label(job):
-    group = job("traefik").group("app")
-    assert group.services[0].tags == ("traefik.enable=true", "traefik.http.routers.a.rule=Host(`a.test`)")
-    assert [(each.label, each.to) for each in group.networks[0].dynamic_ports] == [
-        (group.services[0].port_label, 3000)
-    ]
-    assert group.tasks[0].config["labels"] == [{"team": "shop", "bare": ""}]
+@pytest.mark.parametrize(
+    ("more", "mode", "port"),
+    [("", "driver", "3000"), ("    ports: ['3000']", "auto", "${NOMAD_HOST_PORT_p3000}")],
+)
+def test_traefik_gets_a_published_port_only_if_the_file_has_one(job, more, mode, port):
+    group, server = (
+        job(PROJECTS["traefik"] + more).group("app"),
+        "traefik.http.services.a.loadbalancer.server",
+    )
+    [service], labels = group.all_services, group.tasks[0].config["labels"]
+    assert (service.name, service.alias, service.address_mode) == ("shop-app", "app", mode)
+    assert f"{server}.port={port}" in service.tags and bool(group.networks[0].dynamic_ports) == bool(more)
+    assert labels[f"{server}.url"] == "http://${alloc.ip}:3000" and labels["team"] == "shop"
+
+
+def test_an_edition_1_project_keeps_the_port_for_a_traefik_on_another_node(job):
+    group = job(PROJECTS["traefik"] + "x-encamp: {edition: 1}").group("app")
+    [service], [port] = group.services, group.networks[0].dynamic_ports
+    assert service.tags == ("traefik.enable=true", "traefik.http.routers.a.rule=Host(`a.test`)")
+    assert (service.name, service.port_label, port.to) == ("app", port.label, 3000)
 
 
 @pytest.mark.parametrize(
     ("name", "wanted"),
-    [("plain", (1, 100, 64, -1)), ("deploy", (7, 500, 100, 1536)), ("limits", (2, 1500, 32, 256))],
+    [("plain", (1, 100, 64, -1)), ("deploy", (7, 100, 100, 1536)), ("limits", (2, 100, 32, 256))],
 )
 def test_counts_and_resources(job, name, wanted):
     group = job(name).group("app")
@@ -97,10 +110,10 @@ def test_counts_and_resources(job, name, wanted):
 
 
 def test_a_healthcheck_is_a_script_and_else_that_of_the_image_counts(job):
-    [check] = job("healthcheck").group("app").services[0].checks
+    [check] = job("healthcheck").group("app").all_services[0].checks
     assert (check.command, *check.args) == ("/bin/sh", "-c", "curl -f localhost")
     assert (check.interval_ns, check.timeout_ns, check.failures_before_critical) == (90 * SECOND, SECOND, 5)
-    assert job("plain").group("app").services[0].checks[0].from_image
+    assert job("plain").group("app").all_services[0].checks[0].from_image
     assert not job("healthcheck_off").group("app").has_checks
 
 
@@ -147,7 +160,12 @@ MISTAKES = [
     (one("extends: app"), 4, "in a cycle"),
     (one("env_file: none.env"), 4, "there is no file"),
     (one("image: twice"), 4, "given twice"),
-    (one("network_mode: service:db"), 4, "not supported"),
+    (one("network_mode: service:db"), 4, 'no service "db"'),
+    (one("network_mode: container:db"), 4, "not supported"),
+    (one("network_mode: service:db\nports: [80]", "  db: {image: d}"), 5, 'move it to "db"'),
+    (one("pull_policy: bogus"), 4, '"missing" or "never"'),
+    (one("ports: [80/sctp]"), 4, "use tcp or udp"),
+    (one("deploy: {placement: {constraints: [big]}}"), 4, "expected a constraint"),
     ("include: [compose.yaml]\n" + one("init: true"), 1, "in a cycle"),
     ("services:\n\tapp: {}", 2, "not with tabs"),
     ("- a list", 1, "expected a mapping"),

@@ -1,0 +1,120 @@
+"""What `job run`, `job plan` and `apply` ask of a cluster that may run a Compose project already."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, ALLOC_STOP, PULL_SINCE, Pulled
+from daemon.api.autopilot import SERVER_MEMBERS
+from daemon.api.jobs import JOB_GET
+from daemon.cli.session import CALL_S, Session
+from daemon.cli.text import clean
+from daemon.compose.edition import Deployed
+from daemon.jobspec.updates import is_destructive
+from daemon.model.alloc import Allocation
+from daemon.model.base import decode
+from daemon.model.defaults import canonicalize
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.job import Job, Task
+
+
+def deployed(session: Session, namespace: str, name: str) -> Deployed:
+    """The job of a project, and the level of the servers."""
+    level = _level(session)
+    try:
+        return Deployed(session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job, level)
+    except NotFound:
+        return Deployed(None, level)
+    except PermissionDenied:
+        return Deployed(None, level, is_hidden=True)
+
+
+def _level(session: Session) -> int:
+    with suppress(PermissionDenied):
+        return session.call(SERVER_MEMBERS).feature_level
+    # a token without node:read. An older server would drop the keys that it does not know, such as segments
+    try:
+        with session.stream(ALLOC_PULL, id="") as stream:
+            stream.recv(CALL_S)
+    except (NotFound, InvalidInput, PermissionDenied) as error:
+        if error.message.startswith(UNKNOWN_METHOD):
+            return PULL_SINCE - 1
+    return PULL_SINCE
+
+
+def pull_first(session: Session, job: Job, meanwhile: Callable[[], None] = lambda: None) -> list[str]:
+    """Let the nodes that run the project get the images of its next version. Raises: InvalidInput.
+
+    Returns the allocations that this version would not replace, although their image's name now means another image.
+    `meanwhile` is called every second.
+    """
+    before, level, is_hidden = deployed(session, job.namespace, job.id)
+    if is_hidden or (before is not None and level < PULL_SINCE):
+        why = "this token may not read jobs" if is_hidden else "not all servers are upgraded"
+        session.console.warn(f"images are pulled after the old containers have stopped, because {why}")
+    if before is None or level < PULL_SINCE:
+        return []
+    pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
+    running = [
+        each
+        for page in pages
+        for each in page.allocations
+        if each.client_status == ClientStatus.RUNNING and not each.terminal
+    ]
+    job, outdated = canonicalize(job), set()
+    kept = {group.name for group in job.task_groups if not is_destructive(before, job, group.name)}
+    for group in (each for each in job.task_groups if each.count):
+        own = {each.node_id: each for each in running if each.task_group == group.name}
+        for alloc in own.values() or (running[:1] if job.colocate else ()):
+            for task in group.tasks:
+                if (group.name not in kept or "pull_policy" in task.config) and _pull(
+                    session, alloc, task, meanwhile
+                ):
+                    outdated.add(group.name)
+    outdated &= kept
+    outdated |= {
+        group.name
+        for group in job.task_groups
+        if any(each.restart and each.group in outdated for each in group.depends_on)
+    }
+    return [each.id for each in running if each.task_group in outdated & kept]
+
+
+def _pull(session: Session, alloc: Allocation, task: Task, meanwhile: Callable[[], None]) -> bool:
+    image = task.config["image"]
+    policy = "always" if task.config.get("force_pull") else task.config.get("pull_policy", "")
+    wish = {"id": alloc.id, "namespace": alloc.namespace, "task": task.name, "image": image, "policy": policy}
+    try:
+        with (
+            session.console.patience(clean(f"the image {image}")),
+            session.stream(ALLOC_PULL, **wish) as stream,
+        ):
+            # the node limits the time of a pull
+            found = None
+            while found is None:
+                meanwhile()
+                with suppress(TimeoutError):
+                    found = decode(stream.recv(1.0) or b"", Pulled)
+    except (Unavailable, NotFound) as error:
+        # an update must stay possible while the node is away
+        session.console.warn(clean(f"the image {image} was not pulled ahead of the update: {error.message}"))
+        return False
+    if found.problem:
+        raise InvalidInput(
+            f'the job "{alloc.job_id}" was not updated, because "{task.name}" has no image: {found.problem}'
+        )
+    return found.is_new
+
+
+def replace_outdated(session: Session, job: Job, alloc_ids: list[str]) -> str:
+    """Replace what `pull_first` has returned. Returns the last evaluation; "": none."""
+    eval_id = ""
+    for alloc_id in alloc_ids:
+        try:
+            eval_id = session.call(ALLOC_STOP, id=alloc_id, namespace=job.namespace).eval_id
+            session.console.progress([f'Allocation "{alloc_id[:8]}" is replaced because of a new image'])
+        except PermissionDenied as error:
+            session.console.warn(f"allocation {alloc_id[:8]} keeps its old image: {error.message}")
+    return eval_id

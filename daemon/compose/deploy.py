@@ -1,0 +1,73 @@
+"""Converts where a service runs and how it is updated: `platform`, `deploy.placement`, `deploy.update_config`. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from daemon.compose.service import Service
+from daemon.compose.writer import Writer
+from daemon.jobspec.source import Range
+from daemon.model.base import NS_PER_S
+from plugins.durations import format_duration
+
+_CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*(==|!=)\s*(\S.*)", re.ASCII)
+_ARCH = "attr.cpu.arch"
+_TARGETS = {
+    "node.hostname": "node.unique.name",
+    "node.id": "node.unique.id",
+    "node.platform.os": "attr.kernel.name",
+    "node.platform.arch": _ARCH,
+}
+
+
+def constraint(
+    out: Writer, place: Range | None, target: str, value: str, operator: str | None = None
+) -> None:
+    """Write one block."""
+    with out.block("constraint", place=place):
+        out.line(f'attribute = "${{{target}}}"')
+        arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(value) if target == _ARCH else None
+        out.set(operator=operator, value=arch or value)
+
+
+def placement(out: Writer, service: Service) -> None:
+    """Write the constraints of a service."""
+    if arch := [*service.get("platform", "").split("/"), ""][1]:
+        constraint(out, service.at("platform"), _ARCH, arch)
+    where = "deploy.placement.constraints"
+    for text in service.get(where, []) if service.edition > 1 else ():
+        if (found := _CONSTRAINT.fullmatch(text)) is None:
+            service.error(where, f'expected a constraint such as "node.hostname == a", found "{text}"')
+        elif found[1] in _TARGETS or found[1].startswith("node.labels."):
+            target = _TARGETS.get(found[1]) or "meta." + found[1].removeprefix("node.labels.")
+            constraint(out, service.at(where), target, found[3].strip(), "!=" if found[2] == "!=" else None)
+        else:
+            advice = f"use {', '.join(_TARGETS)}, or node.labels.KEY for the node's meta"
+            service.warn(where, f"the constraint on {found[1]} has no effect", advice)
+
+
+def update(out: Writer, members: list[Service], count: int, *, once: bool) -> None:
+    """Write the `update` block of a group, if it needs one."""
+    service, where = members[0], "deploy.update_config"
+    config = service.get(where, {})
+    for key, honoured in (("order", ("stop-first",)), ("failure_action", ("pause", "rollback"))):
+        if config.get(key, honoured[0]) not in honoured:
+            service.warn(
+                f"{where}.{key}", f"{key}: {config[key]} has no effect; the update uses {honoured[0]}"
+            )
+    values: dict[str, Any] = {}
+    if "parallelism" in config:
+        values["max_parallel"] = config["parallelism"] or max(count, 1)
+    if config.get("failure_action") == "rollback":
+        values["auto_revert"] = True
+    if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
+        values["min_healthy_time"] = format_duration(watched_ns)
+    needed_ns = watched_ns + sum(each.get("healthcheck.start_period", 0) for each in members if not once)
+    if needed_ns > 180 * NS_PER_S:
+        limit_ns = needed_ns + 120 * NS_PER_S
+        values |= {
+            "healthy_deadline": format_duration(limit_ns),
+            "progress_deadline": format_duration(2 * limit_ns),
+        }
+    out.mapping("update", values, service.at(where if config else "healthcheck.start_period"))

@@ -1,0 +1,76 @@
+"""Chooses the edition of the rules by which a project is converted. Pure.
+
+Theory: edition 2 does what Compose does, but could cut off a project that relies on edition 1, for example on its open
+ports. So a job records its edition and keeps it, until its file names another. Edition 1 needs only feature level 3.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from daemon.compose import forms
+from daemon.compose.project import Project
+from daemon.jobspec.diagnostics import Diagnostic, warning
+from daemon.model.job import Job
+
+NEWEST = 2
+#: the feature level that the newest edition needs.
+SINCE = 4
+#: the key in the job's `meta`; a job without it has edition 1.
+META = "compose_edition"
+_DIFFERENCES = (
+    "networks isolate nothing and external ones are not joined; ports are open for both TCP and UDP; Traefik merges "
+    "services of the same name; the exit code 0 counts as a failure; `latest` is pulled at every start; `cpus` is a "
+    "reservation; and more, see `encamp help compose`"
+)
+
+
+class Deployed(NamedTuple):
+    """What a cluster has of a project."""
+
+    job: Job | None
+    feature_level: int
+    #: the caller may not read jobs, so `job` says nothing.
+    is_hidden: bool = False
+
+
+#: takes the namespace that the file names, or "", and the name of the project.
+LookUp = Callable[[str, str], Deployed]
+
+
+class Edition(NamedTuple):
+    """`is_first`: the cluster does not run the project in this edition yet."""
+
+    number: int = NEWEST
+    is_first: bool = False
+
+
+def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
+    """Without a cluster, the project counts as new. Raises: DiagnosticError."""
+    settings = project.section("x-encamp")
+    plain = project.whole.plain().get("x-encamp", {})
+    named = plain.get("edition")
+    if named not in (None, 1, NEWEST):
+        forms.refuse(settings["edition"], f"there is no edition {named}", f"use 1 or {NEWEST}")
+    chosen, advice = (
+        Edition(named or NEWEST),
+        f"to opt in, set `x-encamp: {{edition: {NEWEST}}}` at the top level",
+    )
+    if look_up is not None:
+        job, level, is_hidden = look_up(plain.get("namespace", ""), project.name)
+        if is_hidden and not named and level >= SINCE:
+            forms.refuse(
+                project.whole,
+                "the project's edition is unknown, because this token may not read jobs",
+                "grant read-job, or set `x-encamp: {edition: N}`: 1 if encamp 0.3 has deployed it, else 2",
+            )
+        running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
+        number = named or running or (NEWEST if level >= SINCE else 1)
+        chosen = Edition(number, number != running and not is_hidden)
+        advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
+    if chosen.number == 1:
+        message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'
+        place = project.whole.keys.get("services", project.whole.range)
+        found.append(warning(message, place, suggestion=f"{advice}; that replaces all its containers"))
+    return chosen

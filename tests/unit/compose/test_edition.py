@@ -1,0 +1,40 @@
+"""An existing project keeps its rules until it opts in."""
+
+import pytest
+
+from daemon.compose.edition import META, Deployed
+from daemon.jobspec.diagnostics import render
+from daemon.model.job import Job
+from daemon.model.levels import newest_level
+from tests.support.compose_projects import PROJECTS, one, read
+
+OLD, NEW = Job(id="a"), Job(id="a", meta={META: "2"})
+
+
+@pytest.mark.parametrize(
+    ("deployed", "named", "edition", "words"),
+    [
+        (Deployed(None, 4), "", "2", "even after the exit code 0"),
+        (Deployed(NEW, 4), "", "2", ""),
+        (Deployed(OLD, 4), "", "1", "x-encamp: {edition: 2}"),
+        (Deployed(OLD, 4), "edition: 2", "2", "even after the exit code 0"),
+        (Deployed(NEW, 4), "edition: 1", "1", "differs from Compose"),
+        (Deployed(None, 3), "", "1", "upgrade all agents"),
+        (Deployed(None, 4, is_hidden=True), "", None, "grant read-job"),
+        (Deployed(None, 4, is_hidden=True), "edition: 2", "2", ""),
+        (Deployed(None, 4), "edition: 3", None, "no edition 3"),
+    ],
+)
+def test_the_file_decides_and_else_the_cluster(tmp_path, deployed, named, edition, words):
+    result = read(tmp_path, one("", f"x-encamp: {{{named}}}"), lambda *_: deployed)
+    assert (result.job and result.job.meta.get(META, "1")) == edition
+    assert words in render(result.diagnostics) and bool(words) == bool(result.diagnostics)
+
+
+def test_edition_1_needs_nothing_that_the_last_release_lacks(tmp_path):
+    for name, text in PROJECTS.items():
+        job = read(tmp_path / name, text, lambda *_: Deployed(OLD, 3)).job
+        assert newest_level(job) <= 3 and "char.dollar" not in repr(job), name
+        assert not any({"cpus", "pull_policy"} & each.tasks[0].config.keys() for each in job.task_groups), (
+            name
+        )
