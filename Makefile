@@ -59,6 +59,7 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
 
 test-interop: $(VENV)/.test $(if $(SHORT),,browser)  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
+	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql)
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 

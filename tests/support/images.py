@@ -9,6 +9,7 @@ Also a program: `python -m tests.support.images [ENDPOINT]` makes both.
 from __future__ import annotations
 
 import io
+import os
 import re
 import shutil
 import subprocess
@@ -20,6 +21,9 @@ from typing import Any
 BUSYBOX = "encamp-test-busybox:1"
 BUSYBOX_LATEST = "encamp-test-busybox:latest"
 REDIS = "encamp-test-redis:3.2"
+NGINX = "encamp-test-nginx:1"
+POSTGRES = "encamp-test-postgres:1"
+TRAEFIK = "encamp-test-traefik:3"
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 _PASSWD = (
@@ -41,6 +45,19 @@ if [ "$1" = redis-server ]; then
     exec redis-server "$@"
 fi
 exec "$@"
+"""
+_POSTGRES = """#!/bin/sh
+set -e
+if [ "$(id -u)" = 0 ]; then
+    chown nobody "$PGDATA"
+    chmod 700 "$PGDATA"
+    exec su -p nobody -c "exec $0"
+fi
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
+    initdb --no-sync --auth=trust --username=postgres
+    echo "host all all all trust" >> "$PGDATA/pg_hba.conf"
+fi
+exec postgres -h 0.0.0.0
 """
 
 
@@ -100,19 +117,24 @@ def busybox_tar() -> bytes:
     return _base().bytes()
 
 
+def _with_programs(*names: str) -> _Tree:
+    """Busybox, and these programs or modules with their shared libraries. One without a path goes into /usr/bin."""
+    tree, libraries = _base(), set[str]()
+    for name in names:
+        path = name if "/" in name else shutil.which(name, path=f"{os.environ['PATH']}:/usr/sbin")
+        assert path is not None, f"{name} is not installed; see contrib/dev/prepare-machine"
+        tree.file(str(Path("/usr/bin", name))[1:], Path(path).read_bytes(), 0o755)
+        libraries |= set(
+            re.findall(r"(?:=> )?(/\S+) \(0x", subprocess.check_output(["ldd", path], text=True))
+        )
+    for library in sorted(libraries):
+        tree.file(library.lstrip("/"), Path(library).read_bytes(), 0o755)
+    return tree
+
+
 def redis_tar() -> bytes:
     """The root file system of the redis image."""
-    tree = _base()
-    for program in ("redis-server", "redis-cli"):
-        path = shutil.which(program)
-        assert path is not None, f"{program} is not installed (Debian: redis-server, redis-tools)"
-        tree.file(f"usr/bin/{program}", Path(path).resolve().read_bytes(), 0o755)
-    libraries: set[str] = set()
-    for program in ("redis-server", "redis-cli"):
-        listing = subprocess.check_output(["ldd", str(shutil.which(program))], text=True)
-        libraries |= set(re.findall(r"(?:=> )?(/\S+) \(0x", listing))
-    for library in sorted(libraries):
-        tree.file(library.lstrip("/"), Path(library).resolve().read_bytes(), 0o755)
+    tree = _with_programs("redis-server", "redis-cli")
     tree.file("usr/local/bin/docker-entrypoint.sh", _ENTRYPOINT.encode(), 0o755)
     return tree.bytes()
 
@@ -151,6 +173,32 @@ def ensure_redis(client: Any) -> None:
             "WORKDIR /data",
         ]
         import_image(client, REDIS, redis_tar(), changes)
+
+
+def import_servers(client: Any, traefik: Path) -> None:
+    """NGINX, POSTGRES and TRAEFIK, with the paths, ports and volumes of the official images."""
+    tree = _with_programs("nginx", "/usr/lib/nginx/modules/ngx_stream_module.so")
+    for name in ("var/log/nginx", "var/lib/nginx", "run"):
+        tree.directory(name)
+    tree.file("etc/nginx/nginx.conf", b"events {}\nhttp { include conf.d/*.conf; }")
+    tree.file("etc/nginx/conf.d/default.conf", b"server { listen 80; return 200 nginx; }")
+    import_image(client, NGINX, tree.bytes(), ['CMD ["nginx", "-g", "daemon off;"]', "EXPOSE 80"])
+
+    home, data = max(Path("/usr/lib/postgresql").iterdir()), "/var/lib/postgresql/data"
+    parts = "bin/postgres bin/initdb bin/psql bin/pg_isready lib/plpgsql.so lib/dict_snowball.so"
+    tree = _with_programs(*(str(home / each) for each in parts.split()))
+    for file in (*Path("/usr/share/postgresql", home.name).rglob("*"), Path("/usr/share/zoneinfo/UTC")):
+        if file.is_file():
+            tree.file(str(file)[1:], file.read_bytes())
+    for name in (data[1:], "var/run/postgresql"):
+        tree.directory(name, 0o777)
+    tree.file("usr/local/bin/start-postgres", _POSTGRES.encode(), 0o755)
+    changes = [f"ENV {PATH}:{home}/bin PGDATA={data} PGUSER=postgres", f"VOLUME {data}", "EXPOSE 5432"]
+    import_image(client, POSTGRES, tree.bytes(), [*changes, 'CMD ["start-postgres"]'])
+
+    tree = _with_programs("env")
+    tree.file("usr/bin/traefik", traefik.read_bytes(), 0o755)
+    import_image(client, TRAEFIK, tree.bytes(), ['ENTRYPOINT ["traefik"]'])
 
 
 def main() -> None:
