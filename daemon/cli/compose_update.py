@@ -2,33 +2,55 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, ALLOC_STOP, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
-from daemon.api.jobs import JOB_GET
+from daemon.api.jobs import JOB_GET, JOB_PLAN
+from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
-from daemon.compose.edition import Deployed
+from daemon.compose.edition import META, Deployed
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.model.job import Job, Task
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.resources import Network
 
 
 def deployed(session: Session, namespace: str, name: str) -> Deployed:
-    """The job of a project, and the level of the servers."""
-    level = _level(session)
+    """The job of a project, the level of the servers, and the volumes."""
+    job, is_hidden = None, False
     try:
-        return Deployed(session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job, level)
-    except NotFound:
-        return Deployed(None, level)
-    except PermissionDenied:
-        return Deployed(None, level, is_hidden=True)
+        job = session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job
+    except (NotFound, PermissionDenied) as error:
+        if is_hidden := isinstance(error, PermissionDenied):
+            with suppress(PermissionDenied, InvalidInput):
+                job, is_hidden = _outline(session, namespace, name), False
+    try:
+        pages = session.pages(VOLUME_LIST, namespace=namespace, allow_stale=False)
+        volumes = {each.name for page in pages for each in page.volumes}
+    except (NotFound, InvalidInput, PermissionDenied):
+        # the namespace may not exist yet
+        volumes = {
+            each.source for group in (job.task_groups if job else ()) for each in group.volumes.values()
+        }
+    return Deployed(job, _level(session), is_hidden, frozenset(volumes))
+
+
+def _outline(session: Session, namespace: str, name: str) -> Job | None:
+    """The job with nothing but its edition, for a token that may submit jobs and not read them."""
+    task = Task(name="a", driver="docker", config={"image": "a"})
+    group = TaskGroup(name="a", count=0, tasks=(task,), networks=(Network(mode="bridge"),))
+    probe = Job(id=name, name=name, namespace=namespace or "default", node_pool="", task_groups=(group,))
+    found = session.call(JOB_PLAN, job=probe, only_diff=True, namespace=namespace)
+    fields = found.diff.fields if found.diff is not None else ()
+    meta = {META: next((each.old for each in fields if each.name == f"Meta[{META}]"), "1")}
+    return Job(id=name, meta=meta) if found.job_modify_index else None
 
 
 def _level(session: Session) -> int:
@@ -44,17 +66,20 @@ def _level(session: Session) -> int:
     return PULL_SINCE
 
 
-def pull_first(session: Session, job: Job, meanwhile: Callable[[], None] = lambda: None) -> list[str]:
+def pull_first(
+    session: Session, job: Job, meanwhile: Callable[[], None] = lambda: None, pushed: Collection[str] = ()
+) -> list[str]:
     """Let the nodes that run the project get the images of its next version. Raises: InvalidInput.
 
     Returns the allocations that this version would not replace, although their image's name now means another image.
-    `meanwhile` is called every second.
+    `meanwhile` is called every second. `pushed`: images that have just changed in their registries.
     """
-    before, level, is_hidden = deployed(session, job.namespace, job.id)
+    before, level, is_hidden, _ = deployed(session, job.namespace, job.id)
+    is_hidden = is_hidden or (before is not None and not before.task_groups)
     if is_hidden or (before is not None and level < PULL_SINCE):
         why = "this token may not read jobs" if is_hidden else "not all servers are upgraded"
         session.console.warn(f"images are pulled after the old containers have stopped, because {why}")
-    if before is None or level < PULL_SINCE:
+    if before is None or is_hidden or level < PULL_SINCE:
         return []
     pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
     running = [
@@ -70,7 +95,7 @@ def pull_first(session: Session, job: Job, meanwhile: Callable[[], None] = lambd
         for alloc in own.values() or (running[:1] if job.colocate else ()):
             for task in group.tasks:
                 if (group.name not in kept or "pull_policy" in task.config) and _pull(
-                    session, alloc, task, meanwhile
+                    session, alloc, task, meanwhile, pushed
                 ):
                     outdated.add(group.name)
     outdated &= kept
@@ -82,9 +107,13 @@ def pull_first(session: Session, job: Job, meanwhile: Callable[[], None] = lambd
     return [each.id for each in running if each.task_group in outdated & kept]
 
 
-def _pull(session: Session, alloc: Allocation, task: Task, meanwhile: Callable[[], None]) -> bool:
+def _pull(
+    session: Session, alloc: Allocation, task: Task, meanwhile: Callable[[], None], pushed: Collection[str]
+) -> bool:
     image = task.config["image"]
-    policy = "always" if task.config.get("force_pull") else task.config.get("pull_policy", "")
+    policy = (
+        "always" if image in pushed or task.config.get("force_pull") else task.config.get("pull_policy", "")
+    )
     wish = {"id": alloc.id, "namespace": alloc.namespace, "task": task.name, "image": image, "policy": policy}
     try:
         with (

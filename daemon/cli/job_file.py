@@ -165,7 +165,7 @@ def parse(
         return parse_compose(name, data, variables, look_up, **compose)
     if any(compose.values()):
         raise InvalidInput(
-            f"-f, -name, -env-file and -profile are for Compose files, and {name} is a job file"
+            f"-f, -name, -env-file, -profile and -adopt are for Compose files, and {name} is a job file"
         )
     return parse_job(
         data,

@@ -8,8 +8,10 @@ import zlib
 from pathlib import Path
 from typing import Any
 
-from daemon.compose import deploy, differences, traefik
+from daemon.compose import deploy, differences, forms, traefik
+from daemon.compose.build import build_of, image_of
 from daemon.compose.edition import META, SINCE, Edition
+from daemon.compose.folders import data_folders
 from daemon.compose.keys import REFUSED
 from daemon.compose.network import Network
 from daemon.compose.project import Project
@@ -45,13 +47,27 @@ _MEMORY_MB = 64
 _CPU_MHZ = 1000
 
 
-def convert(project: Project, edition: Edition, found: list[Diagnostic]) -> tuple[Writer, Needs]:
+def convert(
+    project: Project, edition: Edition, found: list[Diagnostic], *, adopts: bool
+) -> tuple[Writer, Needs]:
     """The job file, and what it needs. Raises: DiagnosticError."""
     services = [Service(project, name, found, edition.number) for name in project.section("services")]
     settings, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
     spread, node = settings.pop("spread", False), settings.pop("node", "")
     settings.pop("edition", None)
-    out, needs = Writer(project.whole.range), Needs()
+    out, needs = (
+        Writer(project.whole.range),
+        Needs(existing=edition.volumes, directory=settings.pop("directory", "")),
+    )
+    if needs.directory and not needs.directory.startswith("/"):
+        forms.refuse(
+            project.section("x-encamp")["directory"], "directory must be an absolute path on the node"
+        )
+    if edition.number > 1:
+        needs.folders = (
+            {} if needs.directory else data_folders(project, services, edition.volumes, adopts=adopts)
+        )
+        needs.builds = [build_of(each) for each in services if each.get("build") is not None]
     found += differences.of_project(project, edition.number, spread=spread)
     if edition.is_first and edition.number > 1:
         differences.on_arrival(
@@ -119,6 +135,11 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     storages = [Storage(each, needs) for each in members]
     for storage in storages:
         storage.read()
+    if service.edition > 1 and not all(each.get("x-encamp.stateless") for each in members):
+        out.comment("Data in an image's VOLUME or in a host path keeps the group on its node.")
+        out.set(
+            keep_anonymous_volumes=True, sticky_node=any(each.writes_host_paths for each in storages) or None
+        )
     for label, source in {
         label: source for each in storages for label, source in each.volumes.items()
     }.items():
@@ -162,8 +183,6 @@ def _check_guest(service: Service, services: list[Service]) -> None:
     for key in ("ports", "networks", "hostname", "dns", "dns_search", "dns_opt", "deploy.update_config"):
         if service.get(key):
             service.error(key, f"{key} belongs to the owner of the network", f'move it to "{service.group}"')
-    if service.get("secrets"):
-        service.error("secrets", "a service in another one's network cannot have secrets", "use env_file")
 
 
 def _check(service: Service) -> None:
@@ -176,13 +195,13 @@ def _check(service: Service) -> None:
             "only the mode replicated is supported",
             'convert the file, and move the group into a job of the type "system"',
         )
-    if not service.get("image"):
+    if not image_of(service):
         service.error(
             "build",
             f'the service "{service.name}" has no image',
-            "build and push the image first, and name it with `image:`",
+            "add `image:`" + (" or `build:`" if service.edition > 1 else "; `build:` needs edition 2"),
         )
-    elif service.get("build") is not None:
+    elif service.get("build") is not None and service.edition == 1:
         service.warn("build", "the image is not built: nodes pull it")
 
 
@@ -354,13 +373,16 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
     out.mapping("env", service.verbatim(service.get("environment", {})), service.at("environment"))
     _resources(out, service)
     storage.write(out, "volume_mount", "template")
+    for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():
+        with out.block("action", name, service.at("x-encamp.actions")):
+            out.set(command=next(iter(words), ""), args=words[1:] or None)
 
 
 def _config(service: Service, storage: Storage, network_mode: str) -> list[tuple[str, dict[str, Any]]]:
     """The attributes of the driver's block, each with the key that it comes from."""
     entrypoint = service.get("entrypoint")
     return [
-        ("image", {"image": service.get("image") or "none"}),
+        ("image", {"image": image_of(service) or "none"}),
         ("pull_policy", _pull_policy(service)),
         ("cpus", {"cpus": service.edition > 1 and _cpu_limit(service)}),
         # the engine clears the image's entry point only for one empty word
@@ -384,6 +406,9 @@ def _pull_policy(service: Service) -> dict[str, Any]:
     policy = service.get("pull_policy", "missing")
     if service.edition == 1:
         return {"force_pull": policy == "always"}
+    if not service.get("image"):
+        # a public registry may have another image of the name that is made up for a build
+        return {"pull_policy": "never"}
     if re.fullmatch(r"daily|weekly|refresh|every_\w+", policy):
         service.warn("pull_policy", f"pull_policy {policy} is treated as always")
         policy = "always"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
-from daemon.compose.keys import IGNORED
+from daemon.compose.keys import IGNORED, IGNORED_IN_BUILD
 from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.compose.traefik import is_routed, labels_of
@@ -36,17 +36,19 @@ _NO_EFFECT = (
     ("services.*.networks.*", "priority gw_priority driver_opts interface_name", ""),
     ("services.*.volumes.*", "image", ""),
     ("services.*.volumes.*.bind", "selinux", "set volumes.selinuxlabel in the agent's docker plugin"),
-    ("services.*.volumes.*.bind", "recursive create_host_path", ""),
+    ("services.*.volumes.*.bind", "recursive", ""),
+    ("services.*.build", IGNORED_IN_BUILD, "build the image yourself"),
     ("services.*.volumes.*.volume", "labels", ""),
     ("volumes.*", "labels", ""),
-    ("volumes.*.external", "name", "write `external: true`, with `name:` beside it"),
     ("networks.*", "driver driver_opts labels ipam attachable enable_ipv4 enable_ipv6", ""),
-    ("secrets.*", "name", "an external secret is the variable's item with the key of this entry"),
-    ("secrets.*.external", "name", "an external secret is the variable's item with the key of this entry"),
     ("secrets.*", "driver driver_opts labels template_driver", ""),
     ("configs.*", "name driver driver_opts labels template_driver", ""),
 )
 _NO_EFFECT_IN_EDITION_1 = (
+    ("volumes.*.external", "name", "write `external: true`, with `name:` beside it"),
+    ("secrets.*", "name", "an external secret is the variable's item with the key of this entry"),
+    ("secrets.*.external", "name", "an external secret is the variable's item with the key of this entry"),
+    ("services.*.volumes.*.bind", "create_host_path", "opt in to edition 2"),
     ("services.*.deploy", "placement", "opt in to edition 2"),
     ("services.*.depends_on.*", "restart", "opt in to edition 2"),
     ("services.*.healthcheck", "start_interval", "opt in to edition 2"),

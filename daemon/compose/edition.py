@@ -20,6 +20,7 @@ SINCE = 4
 #: the key in the job's `meta`; a job without it has edition 1.
 META = "compose_edition"
 _DIFFERENCES = (
+    "anonymous volumes and those of images are emptied at every restart; host paths do not keep it on its node; "
     "networks isolate nothing and external ones are not joined; ports are open for both TCP and UDP; Traefik merges "
     "services of the same name; the exit code 0 counts as a failure; `latest` is pulled at every start; `cpus` is a "
     "reservation; and more, see `encamp help compose`"
@@ -33,6 +34,8 @@ class Deployed(NamedTuple):
     feature_level: int
     #: the caller may not read jobs, so `job` says nothing.
     is_hidden: bool = False
+    #: the names of the dynamic volumes in its namespace.
+    volumes: frozenset[str] = frozenset()
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -44,6 +47,8 @@ class Edition(NamedTuple):
 
     number: int = NEWEST
     is_first: bool = False
+    #: as in `Deployed`.
+    volumes: frozenset[str] = frozenset()
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -58,7 +63,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
         f"to opt in, set `x-encamp: {{edition: {NEWEST}}}` at the top level",
     )
     if look_up is not None:
-        job, level, is_hidden = look_up(plain.get("namespace", ""), project.name)
+        job, level, is_hidden, volumes = look_up(plain.get("namespace", ""), project.name)
         if is_hidden and not named and level >= SINCE:
             forms.refuse(
                 project.whole,
@@ -67,7 +72,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             )
         running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
         number = named or running or (NEWEST if level >= SINCE else 1)
-        chosen = Edition(number, number != running and not is_hidden)
+        chosen = Edition(number, number != running and not is_hidden, volumes)
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'

@@ -97,6 +97,16 @@ def path(value: Value, folder: str) -> str:
     return os.path.normpath(os.path.join(folder, text(value)))
 
 
+def is_remote(context: str) -> bool:
+    """Whether the context of a build is a URL, an image or a service, and not a path."""
+    return bool(re.match(r"[a-z-]+://|git@|service:", context))
+
+
+def context(value: Value, folder: str) -> str:
+    """The context of a build."""
+    return text(value) if is_remote(text(value)) else path(value, folder)
+
+
 def anything(value: Value, _: str = "") -> Value:
     """A value that is not used."""
     return value

@@ -14,6 +14,7 @@ from daemon.jobspec.body import Value, wrap
 #: keys of a service that have no meaning in a cluster.
 IGNORED = """attach develop annotations isolation cgroup_parent blkio_config memswap_limit mem_swappiness
 oom_kill_disable cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares"""
+IGNORED_IN_BUILD = "entitlements isolation privileged provenance sbom ulimits no_cache_filter"
 #: key -> what to do instead.
 REFUSED = {
     "volumes_from": "mount the same named volumes in both services",
@@ -109,8 +110,23 @@ _DEPLOY = keyed(
 _LIMIT = keyed(
     forms(f.integer, "soft hard"), lambda value, _: dict.fromkeys(("soft", "hard"), f.integer(value))
 )
+_BUILD = keyed(
+    {
+        "context": f.context,
+        "additional_contexts": named(f.context, f.assignment),
+        "extra_hosts": f.hosts,
+        "secrets": each_of(_GRANT),
+        **forms(f.text, "dockerfile dockerfile_inline target network shm_size"),
+        **forms(_TEXTS, "cache_from cache_to tags platforms"),
+        **forms(_PAIRS, "args labels ssh"),
+        **forms(f.flag, "no_cache pull"),
+        **forms(f.anything, IGNORED_IN_BUILD),
+    },
+    lambda value, folder: {"context": f.context(value, folder)},
+)
 SERVICE: dict[str, Form] = {
-    **forms(f.anything, f"build {IGNORED} {' '.join(REFUSED)}"),
+    "build": _BUILD,
+    **forms(f.anything, f"{IGNORED} {' '.join(REFUSED)}"),
     **forms(
         f.text, "image restart container_name hostname domainname network_mode user working_dir stop_signal"
     ),
@@ -138,7 +154,7 @@ SERVICE: dict[str, Form] = {
     "ulimits": named(_LIMIT),
     "logging": keyed({"driver": f.text, "options": _PAIRS}),
     "extends": keyed({"service": f.text, "file": f.path}, lambda value, _: {"service": f.text(value)}),
-    "x-encamp": keyed({"once": f.flag}),
+    "x-encamp": keyed({**forms(f.flag, "once stateless"), "actions": named(f.words)}),
 }
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
@@ -168,7 +184,7 @@ FILE = keyed(
         ),
         "x-encamp": keyed(
             {"spread": f.flag, "edition": f.integer, "datacenters": _TEXTS}
-            | forms(f.text, "namespace node_pool node")
+            | forms(f.text, "namespace node_pool node directory")
         ),
     }
 )

@@ -15,7 +15,7 @@ from daemon.compose.keys import FILE
 from daemon.compose.variables import Variables, read_env_file
 from daemon.compose.yaml_text import Replacing, read_yaml
 from daemon.jobspec.body import Value, wrap
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
 from daemon.jobspec.read import SIZE_MAX_BYTES, decode_text
 from daemon.jobspec.source import Range, Source
 
@@ -67,8 +67,10 @@ class Files:
             raise DiagnosticError(*found)
         return source
 
-    def below(self, path: str, place: Range, depth: int = 0) -> Iterator[tuple[str, bytes, bool]]:
-        """A file, or those in a folder: the path below `path`, the content, and whether it is executable."""
+    def below(
+        self, path: str, place: Range, depth: int = 0
+    ) -> Iterator[tuple[str, bytes | None, os.stat_result]]:
+        """A file, or a folder and all in it: the path below `path`, the content (None for a folder), and its status."""
         real = self._checked(path, place)
         if os.path.isdir(real):
             if depth > _DEPTH_MAX:
@@ -83,11 +85,12 @@ class Files:
                 names = sorted(each.name for each in real.iterdir())
             except OSError as failure:
                 raise DiagnosticError(error(f"{path} cannot be read: {failure.strerror}", place)) from None
+            yield "", None, real.stat()
             for name in names:
-                for inner, data, is_program in self.below(f"{path}/{name}", place, depth + 1):
-                    yield f"/{name}{inner}", data, is_program
+                for inner, data, facts in self.below(f"{path}/{name}", place, depth + 1):
+                    yield f"/{name}{inner}", data, facts
         elif os.path.exists(real):
-            yield "", self.data(path, place), bool(real.stat().st_mode & 0o100)
+            yield "", self.data(path, place), real.stat()
 
 
 #: of `extends` and `include`.
@@ -110,6 +113,10 @@ class Options:
     environment: Mapping[str, str] = field(default_factory=dict)
     #: no file outside of this folder is read; "": any.
     root: str = ""
+    #: in edition 2, also read the override files that Compose would read.
+    finds_overrides: bool = False
+    #: the command copies the project's data into volumes.
+    adopts: bool = False
 
 
 @dataclass(frozen=True)
@@ -120,6 +127,9 @@ class Project:
     whole: Value
     environment: Mapping[str, str]
     files: Files
+    folder: str
+    #: the files that Compose would merge into it. They often have its volumes and ports.
+    unread: tuple[str, ...]
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""
@@ -138,7 +148,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     environment = _environment(files, folder, options.env_files, options.environment, found)
     sources = [source, *(files.text(each, None) for each in options.overrides)]
     documents = [document for each in sources for document in read_yaml(each)]
-    found += _unread_files(source.name, options.overrides, environment)
+    unread = _unread_files(source.name, options.overrides, environment)
     name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
     for document in reversed(documents):
         if not name and isinstance(document.data, dict) and "name" in document.data:
@@ -165,24 +175,18 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
         advice = "a Compose file has `services:`, and -profile enables those that have profiles"
         raise DiagnosticError(error("the project has no services", source.whole(), suggestion=advice))
     whole.data["services"].data = services
-    return Project(name, whole, environment, files)
+    return Project(name, whole, environment, files, folder, unread)
 
 
-def _unread_files(
-    name: str, overrides: Sequence[str], environment: Mapping[str, str]
-) -> Iterator[Diagnostic]:
-    """Warnings about the files that Compose would merge into this one. They often have its volumes and ports."""
+def _unread_files(name: str, overrides: Sequence[str], environment: Mapping[str, str]) -> tuple[str, ...]:
     folder, file = os.path.split(name)
     others = environment.get("COMPOSE_FILE", "").split(environment.get("COMPOSE_PATH_SEPARATOR") or ":")
     if file not in map(os.path.normpath, others):
-        usual = (f"{stem}compose.override.{suffix}" for stem in ("", "docker-") for suffix in ("yaml", "yml"))
+        usual = (f"{stem}compose.override.{suffix}" for stem in ("", "docker-") for suffix in ("yml", "yaml"))
         is_usual = not overrides and re.fullmatch(r"(docker-)?compose\.ya?ml", file)
-        others = [each for each in usual if is_usual and os.path.lexists(os.path.join(folder, each))]
+        others = [each for each in usual if is_usual and os.path.lexists(os.path.join(folder, each))][:1]
     read = set(map(os.path.abspath, (name, *overrides)))
-    for each in others:
-        if os.path.abspath(path := os.path.join(folder, each)) not in read:
-            advice = "add it with -f; `apply` reads only the override file that is spelled like the main one"
-            yield warning(f"{path} is not read, although Compose would read it", None, suggestion=advice)
+    return tuple(path for each in others if os.path.abspath(path := os.path.join(folder, each)) not in read)
 
 
 def _environment(
@@ -354,7 +358,7 @@ def _without_nulls(value: Value, key: str = "") -> Value:
         return Value([_without_nulls(each) for each in value.data], value.range)
     if not isinstance(value.data, dict):
         return value
-    declares = key in (*_SECTIONS, "environment", "labels", "depends_on")
+    declares = key in (*_SECTIONS, "environment", "labels", "depends_on", "args", "ssh")
     data = {
         name: _without_nulls(each, "" if declares else name)
         for name, each in value.data.items()

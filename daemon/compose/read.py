@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 from msgspec import field
 from msgspec.structs import replace
 
 from daemon.compose.convert import convert
-from daemon.compose.edition import LookUp, choose
-from daemon.compose.project import Options, load
+from daemon.compose.edition import Edition, LookUp, choose
+from daemon.compose.project import Options, Project, load
 from daemon.compose.storage import Needs
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, warning
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
+from daemon.jobspec.source import Source
 from daemon.model.job import JobSource
 
 
@@ -38,8 +41,8 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
                         suggestion=advice,
                     )
                 )
-            project = load(source, options, found)
-            out, needs = convert(project, choose(project, look_up, found), found)
+            project, edition = _load(source, options, look_up, found)
+            out, needs = convert(project, edition, found, adopts=options.adopts)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):
@@ -55,3 +58,23 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
     return ComposeResult(
         result.job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
     )
+
+
+def _load(
+    source: Source, options: Options, look_up: LookUp | None, found: list[Diagnostic]
+) -> tuple[Project, Edition]:
+    before = len(found)
+    project = load(source, options, found)
+    edition = choose(project, look_up, found)
+    if project.unread and options.finds_overrides and edition.number > 1:
+        del found[before:]
+        whole = dataclasses.replace(
+            options, overrides=[*options.overrides, *project.unread], finds_overrides=False
+        )
+        return _load(source, whole, look_up, found)
+    advice = "opt in to edition 2" if options.finds_overrides else "add it with -f"
+    found += [
+        warning(f"{each} is not read, although Compose would read it", None, suggestion=advice)
+        for each in project.unread
+    ]
+    return project, edition

@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import re
+import stat
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from daemon.compose import forms
+from daemon.compose.build import Build
 from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
@@ -18,6 +23,10 @@ from daemon.jobspec.diagnostics import DiagnosticError, nearest
 #: of all files that are sent with one job.
 SENT_BYTES_MAX = 512 * 1024
 SENT_FILES_MAX = 200
+#: host paths that every node has, and that hold no data of a project.
+_OF_THE_SYSTEM = re.compile(
+    r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
+)
 
 
 @dataclass
@@ -30,6 +39,22 @@ class Needs:
     variables: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     sent_bytes: int = 0
     sent_files: int = 0
+    builds: list[Build] = field(default_factory=list)
+    host_paths: set[str] = field(default_factory=set)
+    #: the volumes that the cluster has.
+    existing: frozenset[str] = frozenset()
+    #: the folder on the node in which relative paths begin; "": none.
+    directory: str = ""
+    #: relative path -> the volume that holds its data.
+    folders: dict[str, str] = field(default_factory=dict)
+    #: where Compose has the data, as a Docker volume or an absolute path: by volume, and by service and target.
+    sources: dict[str, str] = field(default_factory=dict)
+    mounts: dict[tuple[str, str], str] = field(default_factory=dict)
+
+
+def allowing(paths: list[str]) -> str:
+    """The lines of an agent's configuration that allow these host paths."""
+    return f'plugin "docker" {{\n  config {{\n    volumes {{ allowed_paths = {json.dumps(paths)} }}\n  }}\n}}'
 
 
 @dataclass
@@ -44,6 +69,7 @@ class Storage:
     blocks: list[tuple[str, Value, dict[str, Any]]] = field(default_factory=list)
     #: for the driver's `volumes`.
     host_paths: list[str] = field(default_factory=list)
+    writes_host_paths: bool = False
 
     def read(self) -> None:
         """Convert all entries."""
@@ -81,44 +107,79 @@ class Storage:
 
     def _mount(self, entry: Value, mount: dict[str, Any]) -> None:
         kind, source, target = mount["type"], mount.get("source", ""), mount["target"]
-        read_only = mount.get("read_only") or None
-        if target in ("/alloc", "/local", "/secrets"):
-            message = f"the container cannot start: the task's own directory is mounted at {target}"
-            self.service.warn(entry, message, "choose another path")
+        service, needs = self.service, self.needs
+        if source.partition("/")[0] == "~" and (home := service.project.environment.get("HOME")):
+            source = home + source[1:]
         if kind == "tmpfs":
             self.blocks.append(
                 ("mount", entry, {"type": kind, "target": target, "tmpfs_options": mount.get("tmpfs")})
             )
         elif kind == "volume" and not source:
             self.blocks.append(("mount", entry, {"type": kind, "target": target}))
-            message = "an anonymous volume is emptied at every restart and update"
-            self.service.warn(entry, message, "use a named volume for data")
         elif kind == "volume":
             self._volume(entry, mount)
         elif kind != "bind" or source.startswith("~") or not source:
-            forms.refuse(
-                entry,
-                f"this mount of the type {kind} is not supported",
-                "use a named volume, or an absolute path on the node",
+            what = (
+                f"the home directory in {source} is unknown"
+                if source.startswith("~")
+                else f"this mount of the type {kind} is not supported"
             )
-        elif "local" in mount:
-            self._sent(entry, mount)
-            if not read_only:
-                self.service.warn(
-                    entry,
-                    f"{source} is copied into each allocation, and changes to the copy are lost",
-                    "add :ro, or use a named volume for data",
-                )
+            forms.refuse(entry, what, "use a named volume, or an absolute path on the node")
+        elif "local" not in mount:
+            self._host_path(entry, source, mount)
+        elif needs.directory:
+            inner = os.path.relpath(mount["local"], service.project.folder)
+            self._host_path(entry, os.path.normpath(os.path.join(needs.directory, inner)), mount)
+        elif name := needs.folders.get(mount["local"]):
+            self._use(
+                entry, mount, (name, name, os.path.abspath(mount["local"])), is_own=True, populate=False
+            )
         else:
-            options = filter(None, ("ro" if read_only else "", mount.get("bind", {}).get("propagation")))
+            self._sent(entry, mount)
+
+    def _host_path(self, entry: Value, source: str, mount: dict[str, Any]) -> None:
+        target, read_only, bind = mount["target"], mount.get("read_only") or None, mount.get("bind", {})
+        if bind.get("create_host_path", True) or self.service.edition == 1:
+            options = filter(None, ("ro" if read_only else "", bind.get("propagation")))
             self.host_paths.append(f"{source}:{target}:{','.join(options)}".removesuffix(":"))
-            is_data = not read_only and not source.endswith(".sock")
-            self.service.warn(
-                entry,
-                f"{source} is a path on the node"
-                + ("; a job that moves to another node finds no data there" if is_data else ""),
-                'its agent must allow that: plugin "docker" { config { volumes { enabled = true } } }',
+        else:
+            self._bind(entry, source, target, read_only)
+            self.blocks[-1][2]["bind_options"] = (
+                {"propagation": each} if (each := bind.get("propagation")) else None
             )
+        self.writes_host_paths |= not (read_only or _OF_THE_SYSTEM.fullmatch(source))
+        self.needs.host_paths.add(source)
+        self.needs.mounts[self.service.name, target] = source
+        self.service.warn(
+            entry,
+            f"{source} is a path on the node",
+            f"its agent must allow that: {' '.join(allowing([source]).split())}",
+        )
+
+    def _use(
+        self,
+        entry: Value,
+        mount: dict[str, Any],
+        names: tuple[str, str, str],
+        *,
+        is_own: bool,
+        populate: bool,
+    ) -> None:
+        """`names`: the label of a volume, its name in the cluster, and where Compose has its data."""
+        label, name, source = names
+        self.volumes[label], self.needs.volumes[name] = name, is_own
+        self.needs.sources[name] = self.needs.mounts[self.service.name, mount["target"]] = source
+        values = {
+            "volume": label,
+            "destination": mount["target"],
+            "read_only": mount.get("read_only") or None,
+        }
+        self.blocks.append(("volume_mount", entry, values | {"populate": populate or None}))
+
+    def _own_name(self, declared: dict[str, Any]) -> str:
+        """The name that a declaration gives, also in the older form `external: {name: NAME}`."""
+        external = declared.get("external") if self.service.edition > 1 else None
+        return str(declared.get("name") or (isinstance(external, dict) and external.get("name")) or "")
 
     def _volume(self, entry: Value, mount: dict[str, Any]) -> None:
         label, options = mount["source"], mount.get("volume", {})
@@ -133,14 +194,11 @@ class Storage:
             )
             forms.refuse(entry, f'the volume "{label}" has a driver, driver_opts or a subpath', advice)
         is_own = not declared.get("external")
-        name = declared.get("name") or (f"{self.service.project.name}-{label}" if is_own else label)
-        self.volumes[label], self.needs.volumes[name] = name, is_own
-        values = {
-            "volume": label,
-            "destination": mount["target"],
-            "read_only": mount.get("read_only") or None,
-        }
-        self.blocks.append(("volume_mount", entry, values | {"populate": not options.get("nocopy") or None}))
+        name, source = (
+            self._own_name(declared) or (f"{self.service.project.name}{dash}{label}" if is_own else label)
+            for dash in "-_"
+        )
+        self._use(entry, mount, (label, name, source), is_own=is_own, populate=not options.get("nocopy"))
 
     def _tmpfs(self, entry: Value, text: str) -> None:
         target, _, rest = text.partition(":")
@@ -152,30 +210,56 @@ class Storage:
         self._mount(entry, {"type": "tmpfs", "target": target, "tmpfs": options})
 
     def _sent(self, entry: Value, mount: dict[str, Any]) -> None:
-        label = re.sub(r"[^a-z0-9]+", "-", Path(mount["local"]).name.lower()).strip("-") or "data"
-        advice = (
-            f"for data, write `{label}:{mount['target']}`, and add `{label}:` to `volumes:` at the top level"
-        )
+        service, path, read_only = self.service, mount["local"], mount.get("read_only") or None
+        label = re.sub(r"[^a-z0-9]+", "-", Path(path).name.lower()).strip("-") or "data"
+        advice = "`x-encamp: {directory: PATH}` keeps relative paths in a folder of the node"
+        if os.path.isdir(path) and not read_only:
+            advice = f"if it holds data, `job run -adopt` copies it into a volume; or {advice}"
         folder, before = f"local/{len(self.blocks)}-{label}", len(self.blocks)
-        for inner, data, is_program in self.service.project.files.below(mount["local"], entry.range):
-            self._file(entry, folder + inner, data, {"perms": "0755" if is_program else None}, advice)
+        try:
+            for inner, data, facts in service.project.files.below(path, entry.range):
+                # otherwise the job would differ with the user and the umask of each checkout
+                is_exact = service.edition > 1 and not (read_only and facts.st_mode & stat.S_IROTH)
+                exact = {"perms": f"{facts.st_mode & 0o777:04o}", "uid": facts.st_uid, "gid": facts.st_gid}
+                access = exact if is_exact else {"perms": "0755" if facts.st_mode & stat.S_IXUSR else None}
+                if data is not None or service.edition > 1:
+                    self._file(entry, folder + inner, data, access, advice)
+        except DiagnosticError as failure:
+            raise DiagnosticError(
+                *(replace(each, suggestion=each.suggestion or advice) for each in failure.diagnostics)
+            ) from None
         if len(self.blocks) == before:
             forms.refuse(
-                entry,
-                f"{mount['local']} is missing or has no files, so it cannot be sent to the node",
-                advice,
+                entry, f"{path} is missing or has no files, so it cannot be sent to the node", advice
             )
-        self._bind(entry, folder, mount["target"], mount.get("read_only") or None)
+        self._bind(entry, folder, mount["target"], read_only)
+        self.needs.mounts[service.name, mount["target"]] = os.path.abspath(path)
+        if not read_only:
+            service.warn(
+                entry,
+                f"{mount['source']} is copied into each allocation, and changes to the copy are lost",
+                f"add :ro, or {advice}",
+            )
 
     def _file(
-        self, entry: Value, destination: str, data: bytes, more: dict[str, Any], advice: str = ""
+        self, entry: Value, destination: str, data: bytes | None, more: dict[str, Any], advice: str = ""
     ) -> None:
-        self.needs.sent_bytes += len(data)
-        self.needs.sent_files += 1
+        self.needs.sent_bytes += len(data or b"")
+        self.needs.sent_files += data is not None
         if self.needs.sent_bytes > SENT_BYTES_MAX or self.needs.sent_files > SENT_FILES_MAX:
             limit = f"{SENT_FILES_MAX} files with {SENT_BYTES_MAX // 1024} KB"
             forms.refuse(entry, f"this is too much to send with a job, which takes {limit} in all", advice)
-        self.blocks.append(("template", entry, {"destination": destination, **more, **_verbatim(data)}))
+        self.blocks.append(
+            (
+                "template",
+                entry,
+                {
+                    "destination": destination,
+                    **more,
+                    **({"directory": True} if data is None else _verbatim(data)),
+                },
+            )
+        )
 
     def _bind(self, entry: Value, source: str, target: str, read_only: bool | None) -> None:
         self.blocks.append(
@@ -213,13 +297,15 @@ class Storage:
         data, decoding = self._content("secrets", entry, name), ""
         if data is not None:
             # a path of a variable has no dots
-            path += "" if "." in self.service.name else f"/{self.service.name}"
+            path += "" if "." in self.service.group else f"/{self.service.group}"
             try:
                 text = data.decode()
             except UnicodeDecodeError:
                 text, decoding = base64.b64encode(data).decode(), " | base64Decode"
             self.needs.variables.setdefault(path, {})[name] = text
-        item = f"index . {json.dumps(name)} | print{decoding}"
+        is_renamed = data is None and self.service.edition > 1
+        key = (is_renamed and self._own_name(self._declared("secrets", entry, name))) or name
+        item = f"index . {json.dumps(key)} | print{decoding}"
         template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
         destination = f"secrets/{len(self.blocks)}-secret"
         self.blocks.append(

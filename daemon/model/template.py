@@ -1,5 +1,7 @@
 """Templates: files that a node renders for a task. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import NS_PER_S, Wire
 
 
@@ -26,6 +28,8 @@ class TemplateWait(Wire, frozen=True, kw_only=True):
 class Template(Wire, frozen=True, kw_only=True):
     """One file. Either `data` is the template, or `source` is the path of a file that has it."""
 
+    newer: ClassVar[dict[str, int]] = {"directory": 4}
+
     data: str = ""
     source: str = ""
     #: below the task's directory.
@@ -50,3 +54,5 @@ class Template(Wire, frozen=True, kw_only=True):
     #: render it for each start, and do not follow changes.
     once: bool = False
     error_on_missing_key: bool = False
+    #: not in Nomad: it has no text, and creates a directory.
+    directory: bool = False

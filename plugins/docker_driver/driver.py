@@ -28,7 +28,14 @@ from plugins.docker_driver.create import LABEL_TASK, container_name, joins_alloc
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
-from plugins.docker_driver.facts import attributes, exposed_port, stats_of, unhealthy
+from plugins.docker_driver.facts import (
+    ENGINE_ATTRIBUTE,
+    attributes,
+    engine_id,
+    exposed_port,
+    stats_of,
+    unhealthy,
+)
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.logpump import LogPump
@@ -116,6 +123,7 @@ class DockerDriver(Driver):
             tidy=self.launcher.tidy,
         )
         self._seen_engine = False
+        self._engine_id = ""
 
     def read_settings(self, block: dict[str, Any]) -> DockerSettings:
         """The agent's plugin block."""
@@ -155,6 +163,8 @@ class DockerDriver(Driver):
             self._seen_engine = True
             self.images.schedule_unused()
         self._dangling.begin()
+        # once, because Podman makes up an id for each response
+        found[ENGINE_ATTRIBUTE] = self._engine_id = self._engine_id or engine_id(info)
         if self.settings.allow_privileged:
             found["driver.docker.privileged.enabled"] = "true"
         if self.settings.volumes.enabled:

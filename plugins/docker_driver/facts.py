@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import ipaddress
 import re
 import signal
@@ -11,6 +12,8 @@ from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.logframes import stamp_to_unix
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import DriverError, ExitResult, TaskStats
+
+ENGINE_ATTRIBUTE = "unique.driver.docker.engine"
 
 _PORT: Final = re.compile(r"(?:Bind for|listen tcp4?|listen udp4?|exposing port \w+) ([\d.:\[\]a-f]+:\d+)")
 #: added to a signal's number in an exit code.
@@ -140,3 +143,10 @@ def exposed_port(inspected: dict[str, Any]) -> int:
     """The lowest TCP port that an image or a container exposes; 0: none."""
     ports = (each.removesuffix("/tcp") for each in (inspected.get("Config") or {}).get("ExposedPorts") or ())
     return min((int(each) for each in ports if each.isdecimal()), default=0)
+
+
+def engine_id(info: dict[str, Any]) -> str:
+    """Identifies an engine with its images. Its own id is not enough: cloned machines share it."""
+    return hashlib.sha256(
+        repr([info.get(key) for key in ("ID", "Name", "DockerRootDir")]).encode()
+    ).hexdigest()[:16]

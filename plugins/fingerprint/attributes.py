@@ -70,6 +70,7 @@ ATTRIBUTES = {
         "attr.driver.docker.cgroup_version": "The cgroup version that it uses.",
         "attr.driver.docker.rootless": "Whether it runs without root; only podman reports this.",
         "attr.driver.docker.privileged.enabled": "`true` if the agent allows privileged containers.",
+        "attr.unique.driver.docker.engine": "Tells `job run` whether the node has the engine that builds an image.",
         "attr.driver.docker.volumes.enabled": "`true` if the agent allows mounts of host paths.",
         "attr.driver.docker.volumes.allowed_paths": "Otherwise, the host paths that it allows, separated by commas.",
         "attr.driver.exec.runtime": "The OCI runtime of exec tasks.",

@@ -33,7 +33,7 @@ from daemon.cli.console import Console
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
-from daemon.jobspec.diagnostics import Diagnostic, Severity, render
+from daemon.jobspec.diagnostics import Diagnostic, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
@@ -89,7 +89,7 @@ class Folder:
                     and isinstance(each, HostVolume)
                     and (other.beside or each.beside)
                 ):
-                    found[key] = (each, file) if other.spec is None or not each.beside else (other, where)
+                    found[key] = each.merged(other), where
                 elif other is not each:
                     self._errors.append(f"{file}: the {key} is also declared in {where}")
                     break
@@ -258,7 +258,9 @@ class Folder:
         overrides = [str(override)] if os.path.lexists(override) else []
         # one name for all projects of the folder would merge them
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
-        options = Options(overrides, default_name=name, environment=environment, root=self.root)
+        options = Options(
+            overrides, default_name=name, environment=environment, root=self.root, finds_overrides=True
+        )
         return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
 
     def _deployed(self, namespace: str, name: str) -> Deployed:
@@ -278,6 +280,22 @@ class Folder:
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
         declared.outdated = []
+        if self.root:
+            # a commit must not run its Dockerfile on the watcher's machine
+            self._check(
+                [
+                    warning(
+                        f"{file}: -watch never builds, so the nodes must have or pull the image {each.image}",
+                        None,
+                    )
+                    for each in result.needs.builds
+                ]
+            )
+        elif self.session is not None:
+            from daemon.cli.compose_local import warn_of_docker_volumes
+
+            declared.builds = result.needs.builds
+            warn_of_docker_volumes(self.session, result.needs)
         yield from needed(declared.job, result.needs, declared.key.region)
         yield declared
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -30,6 +31,7 @@ from daemon.model.rollout import for_region
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, node_changes
 
 if TYPE_CHECKING:
+    from daemon.compose.build import Build
     from daemon.compose.storage import Needs
     from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
@@ -205,6 +207,20 @@ class HostVolume(Resource):
     #: the id of that project's job, if it is colocated.
     job_id: str = ""
 
+    def merged(self, other: HostVolume) -> HostVolume:
+        """Of two declarations, a volume file wins. One that only adds a backup block leaves the rest to the project."""
+        first, second = (self, other) if other.spec is None or not self.beside else (other, self)
+        own, theirs = first.spec, second.spec
+        if (
+            own
+            and theirs
+            and own.backup
+            and own.plugin_id == MKDIR
+            and not (own.node_id or own.node_pool or own.constraints or node_changes(theirs, own))
+        ):
+            return dataclasses.replace(second, spec=replace(theirs, backup=own.backup))
+        return first
+
     def _all(self, session: Session) -> list[DynamicVolume]:
         return [
             each
@@ -231,7 +247,13 @@ class HostVolume(Resource):
         found = self._own(session)
         if found is None:
             return Difference(CREATE)
-        return _changed(found, self.spec, () if self.beside else (*node_changes(found, self.spec), "backup"))
+        return _changed(
+            found,
+            self.spec,
+            ("backup",) * bool(self.spec.backup)
+            if self.beside
+            else (*node_changes(found, self.spec), "backup"),
+        )
 
     def write(self, session: Session) -> int:
         """Wait until it is ready."""
@@ -282,13 +304,23 @@ class DeclaredJob(Resource):
     eval_id: str = ""
     #: of a Compose project: the allocations that `pull` has found to run an old image.
     outdated: list[str] | None = None
+    #: of a Compose project whose images may be built, and the images that were pushed.
+    builds: Sequence[Build] = ()
+    pushed: Collection[str] = ()
+
+    def build(self, session: Session) -> None:
+        """Raises: Conflict."""
+        if self.builds:
+            from daemon.cli.compose_local import provide_images
+
+            self.pushed = provide_images(session, self.job, self.builds)
 
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
         """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
         if self.outdated is not None:
             from daemon.cli.compose_update import pull_first
 
-            self.outdated = pull_first(session, self.job, meanwhile)
+            self.outdated = pull_first(session, self.job, meanwhile, self.pushed)
 
     @property
     def keys(self) -> tuple[Key, ...]:
@@ -357,26 +389,30 @@ class DeclaredJob(Resource):
         return answer.job_modify_index
 
 
-def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
-    """The volumes and variables of a Compose project."""
+def project_volume(job: Job, name: str) -> DynamicVolume:
+    """A new volume of a Compose project."""
     groups = (each for each in job.task_groups if each.count and (job.colocate or each.volumes))
     constraints = dict.fromkeys((*job.constraints, *(each for group in groups for each in group.constraints)))
+    return DynamicVolume(
+        id=str(uuid.uuid4()),
+        name=name,
+        node_id="",
+        node_pool=job.node_pool,
+        plugin_id=MKDIR,
+        capabilities=USUAL_CAPABILITIES,
+        constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"), *constraints),
+        # as in Docker; the directory above it is closed
+        parameters={"mode": "0755"},
+        revision=1,
+    )
+
+
+def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
+    """The volumes and variables of a Compose project."""
     for name, is_own in needs.volumes.items():
-        spec = DynamicVolume(
-            id=str(uuid.uuid4()),
-            name=name,
-            node_id="",
-            node_pool=job.node_pool,
-            plugin_id=MKDIR,
-            capabilities=USUAL_CAPABILITIES,
-            constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"), *constraints),
-            # as in Docker; the directory above it is closed
-            parameters={"mode": "0755"},
-            revision=1,
-        )
         yield HostVolume(
             Key("volume", region, job.namespace, name),
-            spec if is_own else None,
+            project_volume(job, name) if is_own else None,
             tuple(needs.volumes),
             job.id if job.colocate else "",
         )

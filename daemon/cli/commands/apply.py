@@ -176,6 +176,9 @@ def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> str:
             raise InvalidInput("nothing was applied, because there is no terminal to ask; add -yes")
         if shown:
             click.confirm("Apply this plan?", default=False, abort=True)
+    # before the lock, because a build may take long
+    for job in run.jobs:
+        job.build(run.session)
     with run.record.locked():
         of.claim(run.record, prune=prunes)
         changes = run.plan()

@@ -71,7 +71,9 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
 def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     """What `job run` would write before it submits a Compose file, each with the action."""
     from daemon.cli.apply.resources import needed
+    from daemon.cli.compose_local import warn_of_docker_volumes
 
+    warn_of_docker_volumes(session, needs)
     return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]
 
 

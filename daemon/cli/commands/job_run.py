@@ -22,7 +22,7 @@ from daemon.cli.framework import command, eval_priority_option, option, settings
 from daemon.cli.session import Session
 from daemon.cli.views.launches import next_launch
 from daemon.model.enums import JobStatus, JobType
-from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
+from daemon.model.errors import DeadlineExceeded, InvalidInput, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
 
 REGISTER_S = 30.0
@@ -60,11 +60,18 @@ FOLLOW_S = 24 * 3600.0
 )
 @eval_priority_option
 @option("-preserve-counts", is_flag=True, help="Keep the current counts of the groups.")
+@option(
+    "-adopt", is_flag=True, help="Compose: take over the project and a copy of its data from Docker Compose."
+)
+@option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
+@option("-yes", is_flag=True, help="With -adopt: do not ask for confirmation.")
 @option("-output", is_flag=True, help="Print the job as JSON, and do not submit it.")
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
 @click.pass_context
-def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
+def run(
+    ctx: click.Context, /, file: str, output: bool, adopt: bool, build: bool, yes: bool, **wishes: Any
+) -> int:
     """Submit a job file or a Compose file, and follow the job until it has reached the requested state.
 
     A service or system job has reached it when all allocations are healthy, that is, when their tasks have run for
@@ -81,17 +88,34 @@ def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
     console = Console(settings.color)
     console.progress_to_stderr = bool(wishes["json_output"])
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
+    if adopt and (wishes["detach"] or output):
+        raise InvalidInput("-adopt must see the job become healthy; leave out -detach and -output")
+    given |= {"adopts": adopt}
     job, source, needs = job_file.load(console, settings, file=file, is_offline=output, **given)
+    if build and not (needs and needs.builds):
+        console.warn("-build has no effect: the file has no image to build")
     if output:
         console.json({"Job": job})
         return 0
     with connect.session(settings, console) as session:
         outdated = []
+        if adopt and needs is not None:
+            from daemon.cli.compose_adopt import Adoption
+
+            adoption = Adoption(session, job, needs)
+            adoption.confirm(yes=yes)
+            return adoption.run(
+                source, lambda each: _submit(session, each, source, [], **wishes), build=build
+            )
         if needs is not None:
             from daemon.cli.apply.resources import needed
+            from daemon.cli.compose_local import provide_images, warn_of_docker_volumes
             from daemon.cli.compose_update import pull_first
 
-            outdated = pull_first(session, job)
+            warn_of_docker_volumes(session, needs)
+            outdated = pull_first(
+                session, job, pushed=provide_images(session, job, needs.builds, always=build)
+            )
             for each in needed(job, needs):
                 if each.compare(session).action:
                     each.write(session)

@@ -69,7 +69,15 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
     both = template.data and template.source
     advice = 'set data = "..." to the template\'s text, or source = "..." to the path of a file'
     report.need(not both, "source", "a template cannot have both data and a source", advice)
-    report.need(bool(template.data or template.source), "", "a template needs data or a source", advice)
+    if template.directory:
+        is_plain = posixpath.normpath(template.destination).startswith("local/") and not (
+            template.data or template.source or template.env
+        )
+        report.need(
+            is_plain, "directory", "a directory needs a destination below local/, and no data, source or env"
+        )
+    else:
+        report.need(bool(template.data or template.source), "", "a template needs data or a source", advice)
     check_path(task, template.destination, "destination", report)
     if not template.env:
         warn_if_hidden(task, template.destination, "destination", report)

@@ -71,6 +71,13 @@ def write_file(
     wanted = (template.uid if template.uid >= 0 else uid, template.gid if template.gid >= 0 else gid)
     is_private = parts[:2] == (task, "secrets") and wanted == owner and template.perms == Template().perms
     mode = 0o600 if is_private else int(template.perms, 8)
+    if template.directory:
+        if parts[:2] != (task, "local") or len(parts) < 3:
+            raise InvalidInput(f"{path!r} is not below the task's local directory")
+        with Folder.at(layout.root) as root, root.reach(parts, make=0o755) as folder:
+            os.fchown(folder.fd, *wanted)
+            os.fchmod(folder.fd, 0o755 if template.perms == Template().perms else mode)
+        return
     with Folder.at(layout.root) as root, root.reach(parts[:-1], make=0o755) as folder:
         folder.write(parts[-1], bytes_of(text), mode, owner=wanted if wanted != mine else None)
 

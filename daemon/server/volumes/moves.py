@@ -214,7 +214,9 @@ class Planner:
                 copy = _wanted_on(each, node)
                 yield why_not(
                     node,
-                    copy if wanted else replace(copy, node_id="", node_pool=each.node_pool),
+                    replace(copy, constraints=())
+                    if wanted
+                    else replace(copy, node_id="", node_pool=each.node_pool),
                     others.of(node.id),
                 )
             yield too_old(node)

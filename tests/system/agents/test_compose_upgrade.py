@@ -8,7 +8,7 @@ from tests.support.harness import wait_for
 
 
 @pytest.mark.parametrize(("level", "edition"), [(3, None), (4, "2")])
-def test_the_edition_follows_the_servers_even_if_the_token_may_not_list_them(
+def test_the_edition_follows_the_servers_even_if_the_token_may_only_submit(
     make_agent, real_executable, tmp_path, level, edition
 ):
     # without a node, no container starts
@@ -19,7 +19,9 @@ def test_the_edition_follows_the_servers_even_if_the_token_may_not_list_them(
     agent.start(wait=False)
     wait_for("a leader", lambda: not agent.run("job", "status", check=False).returncode, detail=agent.tail)
     wait_for("ACLs", lambda: not agent.run("acl", "bootstrap", check=False).returncode, detail=agent.tail)
-    agent.run("acl", "policy", "apply", "deploy", agent.job('namespace "default" { policy = "write" }'))
+    agent.run(
+        "acl", "policy", "apply", "deploy", agent.job('namespace "default" { capabilities = ["submit-job"] }')
+    )
     token = agent.json("acl", "token", "create", "-policy", "deploy", "-json")["SecretID"]
     assert agent.run("server", "members", "-token", token, check=False).returncode
     for version in (0, 1):

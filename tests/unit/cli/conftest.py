@@ -50,3 +50,9 @@ def encamp(capfd: pytest.CaptureFixture[str]) -> Encamp:
         return Result(code, out, err)
 
     return call
+
+
+@pytest.fixture(autouse=True)
+def no_engine(monkeypatch):
+    """Commands about Compose files ask the user's engine for its volumes."""
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent")

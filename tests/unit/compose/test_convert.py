@@ -144,12 +144,12 @@ BOMB = "a: &a [x, x, x, x, x, x, x, x]\n" + "".join(
     f"{new}: &{new} [{f'*{old}, ' * 9}]\n" for old, new in zip("abcdefgh", "bcdefghi", strict=True)
 )
 MISTAKES = [
-    ("services: {app: {build: .}}", 1, "build and push the image first"),
+    ("services: {app: {init: true}}", 1, "add `image:` or `build:`"),
     (one("enviroment: {}"), 4, 'did you mean "environment"'),
     (one("ports: [http]"), 4, "expected ports such as"),
     (one("ports: ['192.0.2.1:80:80']"), 4, "host_network"),
     (one("scale: 2\nports:\n- 80:80"), 6, "2 replicas on one node"),
-    (one("volumes: ['./data:/var/db']"), 4, "write `data:/var/db`"),
+    (one("volumes: ['./data:/var/db:ro']"), 4, "is missing"),
     (one("volumes: ['data:/d']"), 4, 'no volume "data"'),
     (one("volumes_from: [db]"), 4, "mount the same named volumes"),
     (one("depends_on: [db]"), 4, 'there is no service "db"'),

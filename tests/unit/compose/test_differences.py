@@ -5,7 +5,7 @@ import inspect
 import pytest
 
 from daemon.compose import forms
-from daemon.compose.keys import IGNORED, REFUSED
+from daemon.compose.keys import IGNORED, IGNORED_IN_BUILD, REFUSED
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import render
 from tests.support.compose_projects import PROJECTS, one, read
@@ -46,6 +46,16 @@ RARE_KEYS = [
     one("", "networks: {n: {enable_ipv4: false, enable_ipv6: true}}"),
     one("secrets: [{source: s, gid: 1}]", f"secrets: {{s: {{{_COMMON}, template_driver: x}}}}"),
     one("", "x-encamp: {namespace: a, node_pool: b, datacenters: [c], node: d, edition: 1}"),
+    one("volumes: [./a:/a]\nx-encamp: {stateless: true, actions: {a: b}}", "x-encamp: {directory: /d}"),
+    one(
+        "build: {context: c, dockerfile: d, target: t, network: n, shm_size: 1m, no_cache: true, pull: true}"
+    ),
+    one(
+        "build: {dockerfile_inline: d, cache_from: [a], cache_to: [a], tags: [a], platforms: [a], ssh: [default]}"
+    ),
+    one("build: {args: [a=b], labels: [a=b], additional_contexts: [a=b], extra_hosts: [a=b]}"),
+    one("build: {secrets: [s]}"),
+    one(f"build: {dict.fromkeys(IGNORED_IN_BUILD.split(), 1)}"),
     "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"
     "--- a.yaml\nservices: {a: {image: $A, env_file: e}}\n--- e\nA=1\n--- d/e\nB=1\n",
 ]
@@ -96,11 +106,7 @@ _TRAEFIK = "labels:\n- traefik.enable=true\n- traefik.http.services.s.loadbalanc
 @pytest.mark.parametrize(
     ("project", "words"),
     [
-        (one("volumes: [/data]"), "emptied at every restart"),
-        (one("volumes: ['/srv:/data']"), "finds no data there"),
         (one("volumes: ['/srv:/data:ro,z']"), "selinux has no effect"),
-        (one("volumes: ['v:/a']", "volumes: {v: {external: {name: real}}}"), "external.name has no effect"),
-        (one("volumes: ['v:/secrets']", "volumes: {v: }"), "cannot start"),
         (one(_TRAEFIK, "x-encamp: {spread: true}"), "without passing Traefik"),
         (
             one("ports: ['53:53/udp', '127.0.0.1:53:53']", "x-encamp: {edition: 1}"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -420,7 +421,11 @@ def test_capabilities(
             {},
             "driver_config",
         ),
-        ({"volumes": ["local/a:/x", "local/b:/x/"]}, {}, "two mounts have the same path in the container: /x"),
+        (
+            {"volumes": ["local/a:/x", "local/b:/x/"]},
+            {},
+            "two mounts have the same path in the container: /x",
+        ),
         ({"ports": ["nope"]}, {}, "port 'nope' is not in the network block.*db, http"),
         ({"port_map": {"nope": 1}}, {}, "port 'nope'"),
         ({"network_aliases": ["a"]}, {}, "user-defined network"),
@@ -523,3 +528,17 @@ def test_names_are_one_to_one_and_fit_the_engine() -> None:
 def test_the_error_for_tmpfs_names_the_mount_block() -> None:
     with pytest.raises(ConfigError, match='mount { type = "tmpfs"'):
         decode(DockerConfig, {"image": "a", "tmpfs": ["/run"]})
+
+
+@pytest.mark.parametrize("path", ["srv/data", "srv", "srv2", "srv/../other", "srv/link", "srv/link/x"])
+def test_only_paths_below_the_allowed_folders_are_mounted(tmp_path: Path, path: str) -> None:
+    (tmp_path / "srv").mkdir()
+    (tmp_path / "srv/link").symlink_to(tmp_path)
+    settings = decode(
+        DockerSettings, {"volumes": {"allowed_paths": [f"{tmp_path}/srv", f"{tmp_path}/srv/link"]}}
+    )
+    config = decode(DockerConfig, {"image": "a", "volumes": [f"{tmp_path}/{path}:/x"]})
+    with nullcontext() if path in ("srv/data", "srv") else pytest.raises(DriverError, match="allowed_paths"):
+        assert create_body(TASK, config, settings, image="a", node_id="n")["HostConfig"]["Binds"] == [
+            f"{tmp_path}/{path}:/x"
+        ]

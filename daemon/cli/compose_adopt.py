@@ -1,0 +1,343 @@
+"""`job run -adopt`: takes over a project that runs under Docker Compose, with copies of its data.
+
+Theory: everything that can be checked is checked before a container stops. After that, each step registers how it is
+undone, so that a failure or an interruption starts the Compose project again. The originals are only read.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from functools import partial
+from graphlib import TopologicalSorter
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import click
+from msgspec.structs import replace
+
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.jobs import JOB_DEREGISTER, JOB_PLAN, JOB_REGISTER
+from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET
+from daemon.cli import user_engine, volume_archives
+from daemon.cli.apply.resources import HostVolume, needed, project_volume
+from daemon.cli.commands.volumes import put_host_volume
+from daemon.cli.compose_local import Nodes, provide_images
+from daemon.cli.compose_update import deployed
+from daemon.cli.session import Session
+from daemon.cli.text import clean, size
+from daemon.cli.user_engine import docker, inspect
+from daemon.compose.edition import META
+from daemon.compose.storage import Needs, allowing
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.job import Job, JobSource
+from daemon.model.policies import Constraint
+from daemon.model.volume import anonymous_name
+from plugins.docker_driver.mounts import anonymous_folder
+
+_LABEL = "com.docker.compose."
+#: one line of the way back: VOLUME, the directory in it, and the original.
+_PUT_BACK = """put_back() {
+  encamp volume export%s -path "$2" "$1" >"$1.back.tar" && sudo mkdir "$3.new" &&
+    sudo tar --xattrs --numeric-owner -xpf "$1.back.tar" -C "$3.new" && rm "$1.back.tar" &&
+    sudo mv "$3" "$3.before-$(date +%%s)" && sudo mv "$3.new" "$3"
+}"""
+
+
+class _Container(NamedTuple):
+    name: str
+    service: str
+    number: int
+    is_running: bool
+    #: as `docker update --restart` takes it.
+    policy: str
+    stop_s: int
+    mounts: list[dict[str, Any]]
+
+
+def _containers(project: str) -> Iterator[_Container]:
+    filters = (f"--filter=label={_LABEL}{each}" for each in (f"project={project}", "oneoff=False"))
+    for each in inspect("container", *docker("ps", "--all", "--quiet", *filters).split()):
+        labels, policy = each["Config"]["Labels"], each["HostConfig"]["RestartPolicy"]
+        yield _Container(
+            name=each["Name"].lstrip("/"),
+            service=labels.get(f"{_LABEL}service", ""),
+            number=int(labels.get(f"{_LABEL}container-number", 1)),
+            is_running=each["State"]["Running"],
+            policy=f"{policy['Name'] or 'no'}:{policy['MaximumRetryCount']}".removesuffix(":0"),
+            stop_s=max(each["Config"].get("StopTimeout") or 0, 10),
+            mounts=each["Mounts"],
+        )
+
+
+class Adoption:
+    """Making one reads the engine and the cluster, and changes nothing. Raises: Conflict."""
+
+    def __init__(self, session: Session, job: Job, needs: Needs) -> None:
+        self._session, self._job, self._needs = session, job, needs
+        self._at: dict[str, Any] = {"namespace": job.namespace}
+        if (before := deployed(session, job.namespace, job.id).job) is not None and not before.stop:
+            raise Conflict(f'encamp runs the job "{job.id}" already; leave out -adopt, or stop the job first')
+        if META not in job.meta:
+            raise Conflict("-adopt needs edition 2; see `encamp help compose`")
+        self._containers = self._in_start_order(list(_containers(job.id)))
+        #: volume -> directory in it -> a Docker volume or an absolute path.
+        self._copies: dict[str, dict[str, str]] = {}
+        present = docker("volume", "ls", "--quiet").split()
+        for name, source in needs.sources.items():
+            # another adopted project may have brought an external volume
+            if (needs.volumes[name] or name not in needs.existing) and (
+                os.path.isdir(source) if "/" in source else source in present
+            ):
+                self._copies[name] = {".": source}
+        for container in self._containers:
+            self._add_mounts(container)
+        if not (self._containers or self._copies):
+            raise Conflict(
+                f'your engine has nothing of a Compose project "{job.id}"; `docker compose ls` lists the names '
+                f"for -name"
+            )
+        self._originals = {
+            source: self._original(source) for each in self._copies.values() for source in each.values()
+        }
+        if taken := sorted(self._copies.keys() & needs.existing):
+            raise Conflict(
+                f"these volumes exist already: {', '.join(taken)}. To copy the data again, delete them with "
+                f"`encamp volume delete`"
+            )
+        self._nodes = Nodes(session, job)
+        self._node = next(iter(self._nodes.local), None)
+        self._check_host_paths()
+
+    def _in_start_order(self, found: list[_Container]) -> list[_Container]:
+        groups = {group.name: group for group in self._job.task_groups}
+        order = TopologicalSorter(
+            {name: [each.group for each in group.depends_on] for name, group in groups.items()}
+        )
+        services = [task.name for name in order.static_order() for task in groups[name].tasks]
+        if stray := next((each for each in found if each.is_running and each.service not in services), None):
+            raise Conflict(
+                f'the container {stray.name} runs the service "{stray.service}", which these files lack; add its '
+                f"-f or -profile, or stop it"
+            )
+        return sorted(
+            (each for each in found if each.service in services),
+            key=lambda each: (services.index(each.service), each.number),
+        )
+
+    def _add_mounts(self, container: _Container) -> None:
+        """Add its anonymous volumes. Its other data must be where the files say."""
+        group = next(each for each in self._job.task_groups if each.task(container.service))
+        index = [each for each in self._containers if each.service == container.service].index(container)
+        for mount in (each for each in container.mounts if each["RW"] and each["Type"] in ("bind", "volume")):
+            source, target = mount.get("Name") or mount["Source"], mount["Destination"]
+            expected = self._needs.mounts.get((container.service, target), "")
+            if not expected and re.fullmatch("[0-9a-f]{64}", source):
+                if group.keep_anonymous_volumes:
+                    inside = anonymous_folder(str(index), container.service, target)
+                    self._copies.setdefault(anonymous_name(self._job.id, group.name), {})[inside] = source
+            elif not expected or os.path.realpath(expected) != os.path.realpath(source):
+                raise Conflict(
+                    f"the container {container.name} has {source} at {target}, but these files have "
+                    f"{expected or 'nothing'} there; use the folder, the -f options and the variables with which "
+                    f"it was started"
+                )
+            elif "/" in source:
+                # it may be on another machine than this command
+                self._copies |= {
+                    name: {".": source} for name, each in self._needs.sources.items() if each == expected
+                }
+
+    def _original(self, source: str) -> str:
+        """Its path on the engine's machine."""
+        own = {each.name for each in self._containers}
+        if others := sorted(
+            set(docker("ps", f"--filter=volume={source}", "--format={{.Names}}").split()) - own
+        ):
+            raise Conflict(
+                f"the container {others[0]} uses {source} too, and would not see the copy; stop it first"
+            )
+        if "/" in source:
+            return os.path.realpath(source)
+        [volume] = inspect("volume", source)
+        if volume["Driver"] != "local" or volume.get("Options"):
+            raise Conflict(
+                f'the Docker volume "{source}" has a driver or options; mount its storage on the node, and use '
+                f"`encamp volume register`"
+            )
+        return str(volume["Mountpoint"])
+
+    def _check_host_paths(self) -> None:
+        if not (paths := sorted(self._needs.host_paths)):
+            return
+        if self._node is None:
+            raise Conflict(
+                f"the project mounts {paths[0]}, but no suitable node uses your engine; start an agent on its machine"
+            )
+        attributes = self._node.attributes
+        allowed = list(filter(None, attributes.get("driver.docker.volumes.allowed_paths", "").split(",")))
+        refused = [
+            each
+            for each in paths
+            if not any(Path(each).resolve().is_relative_to(Path(root).resolve()) for root in allowed)
+        ]
+        if refused and "driver.docker.volumes.enabled" not in attributes:
+            raise Conflict(
+                f"node {self._node.name} does not allow the host path {refused[0]}. Add this to its agent's "
+                f"configuration, "
+                f"and restart the agent:\n\n{allowing([*allowed, *refused])}"
+            )
+
+    def confirm(self, *, yes: bool) -> None:
+        """Show what will happen, and ask on a terminal."""
+        names = ", ".join(each.name for each in self._containers)
+        steps = [f"stop these containers, and turn off their restart policies: {names}"] * bool(names)
+        steps += [
+            f'copy {source} into the volume "{name}"'
+            for name, each in self._copies.items()
+            for source in each.values()
+        ]
+        steps += [f"keep using {path} in place" for path in sorted(self._needs.host_paths)]
+        steps.append(
+            "start the job" + (f" on node {self._node.name}" if self._node else ", but not with your engine")
+        )
+        self._session.console.progress(
+            [
+                f'Adopting the Compose project "{self._job.id}" will:',
+                *(clean(f"  - {each}") for each in steps),
+            ]
+        )
+        if not yes and sys.stdin.isatty() and not click.confirm("Continue?", default=False, err=True):
+            raise click.Abort
+
+    def run(self, source: JobSource, submit: Callable[[Job], int], *, build: bool) -> int:
+        """`submit` runs a job until it is healthy, and returns the exit code."""
+        session, job = self._session, self._job
+        session.call(JOB_PLAN, job=job, only_diff=True, **self._at)
+        provide_images(session, job, self._needs.builds, always=build, is_local=self._node is not None)
+        with ExitStack() as handlers, ExitStack() as undo:
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                handlers.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
+            with ExitStack() as unused:
+                node_id = self._create_volumes(unused)
+                self._stop_containers(undo)
+                for name, sources in self._copies.items():
+                    count = volume_archives.upload(session, name, user_engine.archive(sources), **self._at)
+                    session.console.progress([f'Copied {size(count)} into the volume "{name}".'])
+                unused.pop_all()
+            undo.callback(self._stop_job)
+            # nothing else would lead the first allocations to their host paths and anonymous volumes
+            is_led = len(self._nodes.all) == 1 or not node_id or (job.colocate and self._needs.volumes)
+            here = () if is_led else (Constraint(l_target="${node.unique.id}", r_target=node_id),)
+            if code := submit(replace(job, constraints=(*job.constraints, *here))):
+                return code
+            undo.pop_all()
+        session.console.progress(self._way_back())
+        if here:
+            session.call(JOB_REGISTER, job=job, submission=source, **self._at)
+        return 0
+
+    def _create_volumes(self, unused: ExitStack) -> str:
+        """Returns the id of their node."""
+        session, needs, node_id = self._session, self._needs, self._node.id if self._node else ""
+        own = {name for name, is_own in needs.volumes.items() if is_own}
+        for name in sorted((self._copies.keys() | own) - needs.existing):
+            volume = project_volume(self._job, name)
+            # only the agent and the engine need to enter the directory of anonymous volumes
+            volume = replace(
+                volume, node_id=node_id, parameters=volume.parameters if name in needs.volumes else {}
+            )
+            put_host_volume(session, volume, self._job.namespace, is_new=True)
+            unused.callback(
+                self._try,
+                f"delete the volume {name}",
+                partial(session.call, VOLUME_DELETE, id=volume.id, **self._at),
+            )
+            node_id = session.call(VOLUME_GET, id=volume.id, **self._at).volume.node_id
+        for each in needed(self._job, needs):
+            if not isinstance(each, HostVolume) and each.compare(session).action:
+                each.write(session)
+        return node_id
+
+    def _restarts(self) -> list[list[str]]:
+        """The arguments of the `docker` commands that start the project again."""
+        updates = [
+            ["update", f"--restart={each.policy}", each.name]
+            for each in self._containers
+            if each.policy != "no"
+        ]
+        return updates + [["start", each.name] for each in self._containers if each.is_running]
+
+    def _stop_containers(self, undo: ExitStack) -> None:
+        if restarts := self._restarts():
+            commands = " && ".join(shlex.join(["docker", *each]) for each in restarts)
+            self._session.console.progress(
+                [f"==> Stopping the containers. If this command is killed, start them with: {commands}"]
+            )
+            undo.callback(
+                self._session.console.note,
+                "The adoption has failed, so the Compose project was started again.",
+            )
+        for words in reversed(restarts):
+            undo.callback(self._try, f"run docker {shlex.join(words)}", partial(docker, *words))
+        for each in reversed(self._containers):
+            docker("update", "--restart=no", each.name)
+            docker("stop", each.name, timeout_s=each.stop_s + user_engine.CALL_S)
+
+    def _stop_job(self) -> None:
+        """The copies stay, because the job may have accepted writes."""
+
+        def stop() -> None:
+            with suppress(NotFound):
+                self._session.call(JOB_DEREGISTER, id=job.id, **self._at)
+                until_s = time.monotonic() + sum(each.stop_limit_ns for each in job.task_groups) / NS_PER_S
+                while any(
+                    not each.client_terminal
+                    for page in self._session.pages(ALLOC_LIST, job=job.id, **self._at)
+                    for each in page.allocations
+                ):
+                    if time.monotonic() > until_s:
+                        raise Conflict("its allocations have not ended")
+                    time.sleep(0.25)
+
+        job = self._job
+        self._try(f"stop the job {job.id}", stop)
+        if self._copies:
+            commands = "; ".join(f"encamp volume delete{self._flag} {name}" for name in self._copies)
+            self._session.console.note(
+                f"The copies stay, with what the job has written. Before another attempt, run: {commands}"
+            )
+
+    def _try(self, what: str, step: Callable[[], object]) -> None:
+        try:
+            step()
+        except EncampError as error:
+            self._session.console.warn(
+                clean(f"{what} yourself, because that has failed here: {error.message}")
+            )
+
+    @property
+    def _flag(self) -> str:
+        return "" if self._job.namespace == "default" else f" -namespace {self._job.namespace}"
+
+    def _way_back(self) -> list[str]:
+        commands = [f"encamp job stop{self._flag} -yes {shlex.quote(self._job.id)}"]
+        for name, sources in self._copies.items():
+            commands += [
+                shlex.join(["put_back", name, inside, self._originals[each]])
+                for inside, each in sources.items()
+            ]
+        commands += [shlex.join(["docker", *each]) for each in self._restarts()]
+        script = [_PUT_BACK % self._flag] * bool(self._copies) + [" &&\n  ".join(commands)]
+        intro = (
+            "The originals are unchanged. To go back to Compose with the current data, save this, and run it on "
+            "the engine's machine:"
+        )
+        return ["", intro, "", *(f"    {line}" for line in "\n".join(script).split("\n"))]

@@ -1,0 +1,96 @@
+"""Converts the `build` of a service into the arguments of `docker build`. Pure."""
+
+from __future__ import annotations
+
+import os
+import re
+from dataclasses import dataclass, field
+
+from daemon.compose.forms import is_remote
+from daemon.compose.service import Service
+
+#: key -> the option that takes its value, or each of its entries.
+_OPTIONS = {
+    "target": "--target",
+    "network": "--network",
+    "shm_size": "--shm-size",
+    "cache_from": "--cache-from",
+    "cache_to": "--cache-to",
+    "tags": "--tag",
+    "ssh": "--ssh",
+    "labels": "--label",
+    "additional_contexts": "--build-context",
+    "no_cache": "--no-cache",
+    "pull": "--pull",
+}
+
+
+@dataclass(frozen=True)
+class Build:
+    """How one image is built."""
+
+    image: str
+    arguments: tuple[str, ...] = field(repr=False)
+    #: a Dockerfile for stdin.
+    inline: str
+    #: for the secrets of the build.
+    environment: dict[str, str] = field(repr=False)
+    #: as in Compose, a named image is built only if it cannot be pulled, unless `pull_policy` says otherwise.
+    tries_pull: bool
+    is_always: bool
+
+
+def image_of(service: Service) -> str:
+    """The name of its image; "" if it has none."""
+    is_built = service.edition > 1 and service.get("build") is not None
+    return str(service.get("image") or (f"{service.project.name}-{service.name}".lower() if is_built else ""))
+
+
+def registry_of(image: str) -> str:
+    """The registry that a name spells out. Docker Hub is never implied, because a push there may publish the image."""
+    host, slash, _ = image.partition("/")
+    return host if slash and (re.search("[.:]", host) or host == "localhost") else ""
+
+
+def build_of(service: Service) -> Build:
+    """Adds errors to the service's diagnostics."""
+    given, project, policy = service.get("build"), service.project, service.get("pull_policy", "")
+    context, words, environment = given.get("context", project.folder), [f"--tag={image_of(service)}"], {}
+    if "dockerfile_inline" in given:
+        words.append("--file=-")
+    elif file := given.get("dockerfile"):
+        words.append(f"--file={file if is_remote(context) else os.path.join(context, file)}")
+    for key, option in _OPTIONS.items():
+        value = given.get(key) or []
+        if isinstance(value, dict):
+            value = [name if each is None else f"{name}={each}" for name, each in value.items()]
+        words += [
+            option if each is True else f"{option}={each}"
+            for each in (value if isinstance(value, list) else [value])
+        ]
+    for name, value in given.get("args", {}).items():
+        if (text := project.environment.get(name) if value is None else value) is not None:
+            words.append(f"--build-arg={name}={text}")
+    words += [f"--add-host={each.replace('=', ':', 1)}" for each in given.get("extra_hosts", [])]
+    if platforms := ",".join(given.get("platforms", [])) or service.get("platform"):
+        words.append(f"--platform={platforms}")
+    for grant in given.get("secrets", []):
+        name = grant.get("source", "")
+        declared = project.whole.plain().get("secrets", {}).get(name) or {}
+        if (variable := str(declared.get("environment"))) in project.environment:
+            environment[variable] = project.environment[variable]
+        elif "file" not in declared:
+            service.error(
+                "build.secrets", f'the secret "{name}" has neither a file nor a variable that is set'
+            )
+        source = f"src={declared['file']}" if "file" in declared else f"env={variable}"
+        words.append(f"--secret=id={grant.get('target', name)},{source}")
+    tries_pull = bool(service.get("image")) and policy not in ("build", "never")
+    return Build(
+        image_of(service),
+        (*words, "--", context),
+        given.get("dockerfile_inline", ""),
+        environment,
+        tries_pull,
+        policy == "build",
+    )

@@ -1,0 +1,69 @@
+"""Where the data of a project goes."""
+
+import pytest
+
+from daemon.compose.edition import Deployed
+from daemon.compose.project import Options
+from daemon.compose.read import read_compose
+from daemon.jobspec.diagnostics import render
+from tests.support.compose_projects import one, read, write
+
+
+def project(mounts, rest=""):
+    return one(f"volumes: {mounts}", f"name: p\n{rest}")
+
+
+@pytest.mark.parametrize(
+    ("files", "existing", "volumes", "words"),
+    [
+        ("", [], ["p.data"], "becomes the volume"),
+        ("--- data/.gitkeep\n", [], ["p.data"], "becomes the volume"),
+        ("--- data/file\nx\n", [], [], "changes to the copy are lost"),
+        ("--- data/file\nx\n", ["p.data"], ["p.data"], "is now the volume"),
+    ],
+)
+def test_a_relative_folder_is_a_volume_if_it_is_empty_or_was_one_before(
+    tmp_path, files, existing, volumes, words
+):
+    result = read(
+        tmp_path, project("[./data:/data]", files), lambda *_: Deployed(None, 4, volumes=frozenset(existing))
+    )
+    assert list(result.needs.volumes) == volumes and words in render(result.warnings)
+
+
+def test_no_two_folders_share_a_volume(tmp_path):
+    paths = ["./a/b", "./a.b", "./a-b", "../a/b", "./a b", "./a/anonymous"]
+    names = read(tmp_path, project([f"{each}:/{at}" for at, each in enumerate(paths)])).needs.volumes
+    assert len(names) == len(paths) and "p.a.anonymous" not in names
+
+
+def test_a_path_inside_a_data_folder_is_refused(tmp_path):
+    assert "is inside" in render(read(tmp_path, project("[./data:/a, ./data/b:/b]")).errors)
+
+
+@pytest.mark.parametrize(
+    ("mount", "rest", "path", "stays"),
+    [
+        ("/srv/a:/a", "", "/srv/a", True),
+        ("/srv/a:/a:ro", "", "/srv/a", False),
+        ("/var/run/docker.sock:/a", "", "/var/run/docker.sock", False),
+        ("./a:/a", "x-encamp: {directory: /srv/p}", "/srv/p/a", True),
+        ("~/a:/a", "--- .env\nHOME=/home/me\n", "/home/me/a", True),
+    ],
+)
+def test_a_writable_host_path_keeps_its_group_on_the_node(tmp_path, mount, rest, path, stays):
+    result = read(tmp_path, project([mount], rest))
+    assert result.needs.host_paths == {path} and result.job.task_groups[0].sticky_node == stays
+
+
+@pytest.mark.parametrize(
+    "more", ["--- docker-compose.override.yml", "--- .env\nCOMPOSE_FILE=compose.yaml:b.yaml\n--- b.yaml"]
+)
+@pytest.mark.parametrize("edition", [1, 2])
+def test_apply_reads_the_overrides_that_compose_reads(tmp_path, more, edition):
+    write(tmp_path, one("", f"x-encamp: {{edition: {edition}}}\n{more}\nservices: {{b: {{image: b}}}}\n"))
+    file = tmp_path / "compose.yaml"
+    result = read_compose(file.read_bytes(), str(file), Options(finds_overrides=True))
+    assert len(result.job.task_groups) == edition and ("is not read" in render(result.warnings)) == (
+        edition == 1
+    )
