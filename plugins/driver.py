@@ -339,9 +339,10 @@ class Driver(ABC):
         """Current resource usage. Raises TaskNotFound."""
         raise DriverError(f"driver {self.name!r} does not report the resource usage of its tasks")
 
-    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
-        """Get an image before an update needs it. Returns whether this task runs another one. Raises: DriverError.
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
+        """Get an image before an update needs it. Raises: DriverError.
 
+        Returns whether the pull has replaced an image of that name, and whether this task runs another one.
         `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "".
         """
         raise DriverError(f"the driver {self.name!r} has no images")

@@ -36,6 +36,7 @@ from daemon.cli.user_engine import docker, inspect
 from daemon.compose.edition import META
 from daemon.compose.storage import Needs, allowing
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
@@ -60,6 +61,7 @@ class _Container(NamedTuple):
     policy: str
     stop_s: int
     mounts: list[dict[str, Any]]
+    environment: list[str]
 
 
 def _containers(project: str) -> Iterator[_Container]:
@@ -74,6 +76,7 @@ def _containers(project: str) -> Iterator[_Container]:
             policy=f"{policy['Name'] or 'no'}:{policy['MaximumRetryCount']}".removesuffix(":0"),
             stop_s=max(each["Config"].get("StopTimeout") or 0, 10),
             mounts=each["Mounts"],
+            environment=each["Config"].get("Env") or [],
         )
 
 
@@ -97,8 +100,16 @@ class Adoption:
                 os.path.isdir(source) if "/" in source else source in present
             ):
                 self._copies[name] = {".": source}
+            elif source in present:
+                session.console.warn(
+                    f'the job uses the existing volume "{name}"; what Compose has written to {source} since that '
+                    f"was copied is not in it"
+                )
+        #: allocations of the failed job may still run.
+        self._may_run = False
         for container in self._containers:
             self._add_mounts(container)
+            self._check_settings(container)
         if not (self._containers or self._copies):
             raise Conflict(
                 f'your engine has nothing of a Compose project "{job.id}"; `docker compose ls` lists the names '
@@ -154,6 +165,22 @@ class Adoption:
                 self._copies |= {
                     name: {".": source} for name, each in self._needs.sources.items() if each == expected
                 }
+
+    def _check_settings(self, container: _Container) -> None:
+        group, task = next(
+            (group, task) for group in self._job.task_groups if (task := group.task(container.service))
+        )
+        given = {name: f"{name}={value}".replace("${char.dollar}", "$") for name, value in task.env.items()}
+        others = [
+            f"another value of {name}" for name, each in given.items() if each not in container.environment
+        ]
+        if (count := sum(each.service == task.name for each in self._containers)) > group.count:
+            others.append(f"{count} replicas")
+        if others:
+            raise Conflict(
+                f'the service "{task.name}" runs with {others[0]}, unlike in these files; use the variables with '
+                f"which it was started, or run `docker compose up -d` first"
+            )
 
     def _original(self, source: str) -> str:
         """Its path on the engine's machine."""
@@ -221,7 +248,7 @@ class Adoption:
         """`submit` runs a job until it is healthy, and returns the exit code."""
         session, job = self._session, self._job
         session.call(JOB_PLAN, job=job, only_diff=True, **self._at)
-        provide_images(session, job, self._needs.builds, always=build, is_local=self._node is not None)
+        provide_images(session, job, self._needs, always=build, is_local=self._node is not None)
         with ExitStack() as handlers, ExitStack() as undo:
             for number in (signal.SIGTERM, signal.SIGHUP):
                 handlers.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
@@ -276,36 +303,50 @@ class Adoption:
         return updates + [["start", each.name] for each in self._containers if each.is_running]
 
     def _stop_containers(self, undo: ExitStack) -> None:
-        if restarts := self._restarts():
-            commands = " && ".join(shlex.join(["docker", *each]) for each in restarts)
+        commands = " && ".join(shlex.join(["docker", *each]) for each in self._restarts())
+        stopping: list[Callable[[], object]] = []
+
+        def start_again() -> None:
+            if self._may_run and self._needs.host_paths:
+                self._session.console.warn(
+                    f"the job may still write to the host paths. When it has stopped, run: {commands}"
+                )
+                return
+            # the engine finishes an interrupted stop, and would ignore a start until then
+            for stop in stopping[-1:]:
+                self._try("stop the last container", stop)
+            for words in self._restarts():
+                self._try(f"run docker {shlex.join(words)}", partial(docker, *words))
+            self._session.console.note("The adoption has failed, so the Compose project was started again.")
+
+        if commands:
             self._session.console.progress(
                 [f"==> Stopping the containers. If this command is killed, start them with: {commands}"]
             )
-            undo.callback(
-                self._session.console.note,
-                "The adoption has failed, so the Compose project was started again.",
-            )
-        for words in reversed(restarts):
-            undo.callback(self._try, f"run docker {shlex.join(words)}", partial(docker, *words))
+            undo.callback(start_again)
         for each in reversed(self._containers):
             docker("update", "--restart=no", each.name)
-            docker("stop", each.name, timeout_s=each.stop_s + user_engine.CALL_S)
+            stopping.append(partial(docker, "stop", each.name, timeout_s=each.stop_s + user_engine.CALL_S))
+            stopping[-1]()
 
     def _stop_job(self) -> None:
         """The copies stay, because the job may have accepted writes."""
 
+        def statuses() -> set[ClientStatus]:
+            pages = self._session.pages(ALLOC_LIST, job=job.id, **self._at)
+            return {each.client_status for page in pages for each in page.allocations}
+
         def stop() -> None:
+            self._may_run = True
             with suppress(NotFound):
                 self._session.call(JOB_DEREGISTER, id=job.id, **self._at)
                 until_s = time.monotonic() + sum(each.stop_limit_ns for each in job.task_groups) / NS_PER_S
-                while any(
-                    not each.client_terminal
-                    for page in self._session.pages(ALLOC_LIST, job=job.id, **self._at)
-                    for each in page.allocations
-                ):
-                    if time.monotonic() > until_s:
-                        raise Conflict("its allocations have not ended")
+                while left := statuses() - {ClientStatus.COMPLETE, ClientStatus.FAILED}:
+                    if time.monotonic() > until_s or left == {ClientStatus.LOST}:
+                        raise Conflict("its node has not confirmed that the containers have ended")
                     time.sleep(0.25)
+            self._may_run = False
+            self._session.console.note(f'The job "{job.id}" is stopped now.')
 
         job = self._job
         self._try(f"stop the job {job.id}", stop)
@@ -337,7 +378,7 @@ class Adoption:
         commands += [shlex.join(["docker", *each]) for each in self._restarts()]
         script = [_PUT_BACK % self._flag] * bool(self._copies) + [" &&\n  ".join(commands)]
         intro = (
-            "The originals are unchanged. To go back to Compose with the current data, save this, and run it on "
-            "the engine's machine:"
+            "The originals are unchanged. To go back to Compose with the current data, keep the stopped containers (no "
+            "`docker compose down`), and save this. It starts them with today's images; run it on the engine's machine:"
         )
         return ["", intro, "", *(f"    {line}" for line in "\n".join(script).split("\n"))]

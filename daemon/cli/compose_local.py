@@ -6,7 +6,6 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Collection
 from contextlib import suppress
 from functools import cached_property
 
@@ -61,26 +60,25 @@ class Nodes:
         return [each for each in self.all if each.attributes.get(ENGINE_ATTRIBUTE) == ours]
 
     def without_image(self) -> list[str]:
-        """The names of those with another engine. A colocated job that runs needs an image only where it is."""
+        """The names of those with another engine. A colocated job needs an image only where it has run last."""
         pages = self._session.pages(ALLOC_LIST, job=self._job.id, namespace=self._job.namespace)
-        home = {
-            each.node_id
-            for page in pages
-            for each in page.allocations
-            if self._job.colocate and not each.terminal
-        }
+        allocs = sorted(
+            (each for page in pages for each in page.allocations), key=lambda each: each.create_index
+        )
+        home = {each.node_id for each in allocs[-1:] if self._job.colocate}
         return [each.name for each in self.all if each not in self.local and each.id in (home or {each.id})]
 
 
 def provide_images(
-    session: Session, job: Job, builds: Collection[Build], *, always: bool = False, is_local: bool = False
-) -> set[str]:
-    """Build what is due, and push it if a node has another engine. Returns the pushed images. Raises: Conflict.
+    session: Session, job: Job, needs: Needs, *, always: bool = False, is_local: bool = False
+) -> dict[str, bool]:
+    """Build what is due, and push it if a node has another engine. Raises: Conflict.
 
+    Returns the images that have changed, and whether each was pushed.
     `is_local`: the job will start on the node with the user's engine.
     """
-    nodes, pushed = Nodes(session, job), set()
-    for build in builds:
+    nodes, changed = Nodes(session, job), {}
+    for build in needs.builds:
         is_due = always or build.is_always
         try:
             docker("version")
@@ -97,13 +95,22 @@ def provide_images(
         digests = None if is_due else _digests(build.image)
         # Docker's newer image store gives a digest to built images, too
         is_published = bool(digests) and build.tries_pull
-        must_push = not is_published and _must_push(session, nodes, build.image, is_local=is_local)
+        is_there = digests is not None and any(
+            each.config.get("image") == build.image for each in needs.deployed.values()
+        )
+        must_push = not is_published and _must_push(
+            session, nodes, build.image, is_local=is_local or is_there
+        )
+        before = docker("images", "--quiet", "--", build.image)
         if digests is None:
             _run(session, "build", build, *build.arguments)
         if must_push:
             _run(session, "push", build, "--", build.image)
-            pushed.add(build.image)
-    return pushed
+        if (must_push and not (build.is_always or always)) or docker(
+            "images", "--quiet", "--", build.image
+        ) != before:
+            changed[build.image] = must_push
+    return changed
 
 
 def _digests(image: str) -> list[str] | None:
@@ -170,3 +177,23 @@ def warn_of_docker_volumes(session: Session, needs: Needs) -> None:
                     f'the volume "{name}" does not get the data of your Docker volume "{source}"; '
                     "`encamp job run -adopt` copies it"
                 )
+
+
+def require_not_in_compose(session: Session, job: Job, needs: Needs) -> None:
+    """Two copies of a project on one machine would share its host paths and ports. Raises: Conflict."""
+    running = []
+    with suppress(Conflict, PermissionDenied):
+        wanted = f"--filter=label=com.docker.compose.project={job.id}"
+        found = (
+            []
+            if needs.deployed
+            else docker(
+                "ps", wanted, "--filter=label=com.docker.compose.oneoff", "--format={{.Names}}", timeout_s=5
+            ).split()
+        )
+        running = found if found and Nodes(session, job).local else []
+    if running:
+        raise Conflict(
+            f'Docker Compose runs the project "{job.id}" on a node ({", ".join(running[:3])}); take it over with '
+            "`encamp job run -adopt`, or stop it first"
+        )

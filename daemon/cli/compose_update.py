@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from types import MappingProxyType
 
-from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, ALLOC_STOP, PULL_SINCE, Pulled
+from msgspec.structs import replace
+
+from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
-from daemon.compose.edition import META, Deployed
+from daemon.compose.edition import IMAGE_REVISION, META, Deployed
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
@@ -67,12 +70,15 @@ def _level(session: Session) -> int:
 
 
 def pull_first(
-    session: Session, job: Job, meanwhile: Callable[[], None] = lambda: None, pushed: Collection[str] = ()
-) -> list[str]:
+    session: Session,
+    job: Job,
+    meanwhile: Callable[[], None] = lambda: None,
+    built: Mapping[str, bool] = MappingProxyType({}),
+) -> Job:
     """Let the nodes that run the project get the images of its next version. Raises: InvalidInput.
 
-    Returns the allocations that this version would not replace, although their image's name now means another image.
-    `meanwhile` is called every second. `pushed`: images that have just changed in their registries.
+    Returns the job with a change in each task whose image is new under the same name, so that a deployment replaces it.
+    `meanwhile` is called every second. `built`: images that have just changed, and whether they were pushed.
     """
     before, level, is_hidden, _ = deployed(session, job.namespace, job.id)
     is_hidden = is_hidden or (before is not None and not before.task_groups)
@@ -80,7 +86,7 @@ def pull_first(
         why = "this token may not read jobs" if is_hidden else "not all servers are upgraded"
         session.console.warn(f"images are pulled after the old containers have stopped, because {why}")
     if before is None or is_hidden or level < PULL_SINCE:
-        return []
+        return job
     pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
     running = [
         each
@@ -88,23 +94,35 @@ def pull_first(
         for each in page.allocations
         if each.client_status == ClientStatus.RUNNING and not each.terminal
     ]
-    job, outdated = canonicalize(job), set()
-    kept = {group.name for group in job.task_groups if not is_destructive(before, job, group.name)}
-    for group in (each for each in job.task_groups if each.count):
+    whole, pushed = canonicalize(job), [image for image, is_pushed in built.items() if is_pushed]
+    kept = {group.name for group in whole.task_groups if not is_destructive(before, whole, group.name)}
+    renewed = set(built)
+    for group in (each for each in whole.task_groups if each.count):
         own = {each.node_id: each for each in running if each.task_group == group.name}
         for alloc in own.values() or (running[:1] if job.colocate else ()):
             for task in group.tasks:
-                if (group.name not in kept or "pull_policy" in task.config) and _pull(
-                    session, alloc, task, meanwhile, pushed
+                is_due = group.name not in kept or "pull_policy" in task.config
+                if (
+                    is_due
+                    and _pull(session, alloc, task, meanwhile, pushed)
+                    and _image(before, task) == task.config["image"]
                 ):
-                    outdated.add(group.name)
-    outdated &= kept
-    outdated |= {
-        group.name
-        for group in job.task_groups
-        if any(each.restart and each.group in outdated for each in group.depends_on)
-    }
-    return [each.id for each in running if each.task_group in outdated & kept]
+                    renewed.add(task.config["image"])
+    revision = {IMAGE_REVISION: str(before.job_modify_index)}
+
+    def marked(task: Task) -> Task:
+        return replace(task, meta=task.meta | revision) if task.config["image"] in renewed else task
+
+    return replace(
+        job,
+        task_groups=tuple(replace(group, tasks=tuple(map(marked, group.tasks))) for group in job.task_groups),
+    )
+
+
+def _image(job: Job, like: Task) -> str:
+    return next(
+        (task.config.get("image", "") for group in job.task_groups if (task := group.task(like.name))), ""
+    )
 
 
 def _pull(
@@ -135,15 +153,3 @@ def _pull(
             f'the job "{alloc.job_id}" was not updated, because "{task.name}" has no image: {found.problem}'
         )
     return found.is_new
-
-
-def replace_outdated(session: Session, job: Job, alloc_ids: list[str]) -> str:
-    """Replace what `pull_first` has returned. Returns the last evaluation; "": none."""
-    eval_id = ""
-    for alloc_id in alloc_ids:
-        try:
-            eval_id = session.call(ALLOC_STOP, id=alloc_id, namespace=job.namespace).eval_id
-            session.console.progress([f'Allocation "{alloc_id[:8]}" is replaced because of a new image'])
-        except PermissionDenied as error:
-            session.console.warn(f"allocation {alloc_id[:8]} keeps its old image: {error.message}")
-    return eval_id

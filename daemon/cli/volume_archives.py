@@ -14,7 +14,7 @@ from daemon.cli.text import clean, size
 from daemon.fetch.compression import Damaged, Decompressed
 from daemon.fetch.members import tar_compression
 from daemon.fetch.tar_streams import PIECE_BYTES, PieceReader, gathered
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import InvalidInput, PeerFault, Unavailable
 
 
 def download(session: Session, volume: str, path: str) -> Iterator[bytes]:
@@ -38,6 +38,10 @@ def upload(session: Session, volume: str, pieces: Iterable[bytes], **where: str)
                 meter.show(f"Sent {size(count)}")
         except Damaged as error:
             raise InvalidInput(f"nothing was imported: the archive is damaged: {error}") from None
+        except (Unavailable, PeerFault) as error:
+            raise Unavailable(
+                f"nothing was imported, so a job would start on an empty volume: {error.message}"
+            ) from None
         stream.send(b"")
         if (warnings := stream.recv()) is None:
             raise Unavailable(

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from daemon.compose import deploy, differences, forms, traefik
-from daemon.compose.build import build_of, image_of
-from daemon.compose.edition import META, SINCE, Edition
+from daemon.compose.build import build_of, image_of, registry_of
+from daemon.compose.edition import IMAGE_REVISION, META, SINCE, Edition
 from daemon.compose.folders import data_folders
 from daemon.compose.keys import REFUSED
 from daemon.compose.network import Network
@@ -59,6 +59,8 @@ def convert(
         Writer(project.whole.range),
         Needs(existing=edition.volumes, directory=settings.pop("directory", "")),
     )
+    if edition.job is not None and not edition.job.stop:
+        needs.deployed = {task.name: task for group in edition.job.task_groups for task in group.tasks}
     if needs.directory and not needs.directory.startswith("/"):
         forms.refuse(
             project.section("x-encamp")["directory"], "directory must be an absolute path on the node"
@@ -136,9 +138,11 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     for storage in storages:
         storage.read()
     if service.edition > 1 and not all(each.get("x-encamp.stateless") for each in members):
-        out.comment("Data in an image's VOLUME or in a host path keeps the group on its node.")
+        out.comment("Data in an image's VOLUME, a host path or a local image keeps the group on its node.")
+        is_local = any(each.get("build") is not None and not registry_of(image_of(each)) for each in members)
         out.set(
-            keep_anonymous_volumes=True, sticky_node=any(each.writes_host_paths for each in storages) or None
+            keep_anonymous_volumes=True,
+            sticky_node=is_local or any(each.writes_host_paths for each in storages) or None,
         )
     for label, source in {
         label: source for each in storages for label, source in each.volumes.items()
@@ -371,6 +375,8 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
                 )
         storage.write(out, "mount")
     out.mapping("env", service.verbatim(service.get("environment", {})), service.at("environment"))
+    if (before := storage.needs.deployed.get(service.name)) is not None and IMAGE_REVISION in before.meta:
+        out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
     _resources(out, service)
     storage.write(out, "volume_mount", "template")
     for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():

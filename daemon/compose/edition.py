@@ -19,6 +19,8 @@ NEWEST = 2
 SINCE = 4
 #: the key in the job's `meta`; a job without it has edition 1.
 META = "compose_edition"
+#: the key in a task's `meta` that changes when its image does, but not the image's name.
+IMAGE_REVISION = "compose_image_revision"
 _DIFFERENCES = (
     "anonymous volumes and those of images are emptied at every restart; host paths do not keep it on its node; "
     "networks isolate nothing and external ones are not joined; ports are open for both TCP and UDP; Traefik merges "
@@ -49,6 +51,7 @@ class Edition(NamedTuple):
     is_first: bool = False
     #: as in `Deployed`.
     volumes: frozenset[str] = frozenset()
+    job: Job | None = None
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -72,7 +75,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             )
         running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
         number = named or running or (NEWEST if level >= SINCE else 1)
-        chosen = Edition(number, number != running and not is_hidden, volumes)
+        chosen = Edition(number, number != running and not is_hidden, volumes, job)
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'

@@ -202,8 +202,9 @@ def _segments(service: Service) -> dict[str, dict[str, Any]]:
         declared = networks[label].plain() if label in networks else {}
         external = declared.get("external")
         name = declared.get("name") or (isinstance(external, dict) and external.get("name"))
-        found[str(name or (label if external else f"{project.name}_{label}"))] = {
-            "aliases": _aliases((attachment or {}).get("aliases", [])) or None,
+        name = str(name or (label if external else f"{project.name}_{label}"))
+        found[name] = {
+            "aliases": _aliases([*(attachment or {}).get("aliases", []), f"{service.name}.{name}"]) or None,
             "internal": declared.get("internal") or None,
         }
     return found

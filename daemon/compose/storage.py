@@ -19,6 +19,7 @@ from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
+from daemon.model.job import Task
 
 #: of all files that are sent with one job.
 SENT_BYTES_MAX = 512 * 1024
@@ -43,6 +44,8 @@ class Needs:
     host_paths: set[str] = field(default_factory=set)
     #: the volumes that the cluster has.
     existing: frozenset[str] = frozenset()
+    #: the tasks of the deployed job by name; {} if there is none, or it is stopped.
+    deployed: dict[str, Task] = field(default_factory=dict, repr=False)
     #: the folder on the node in which relative paths begin; "": none.
     directory: str = ""
     #: relative path -> the volume that holds its data.
@@ -150,6 +153,11 @@ class Storage:
         self.writes_host_paths |= not (read_only or _OF_THE_SYSTEM.fullmatch(source))
         self.needs.host_paths.add(source)
         self.needs.mounts[self.service.name, target] = source
+        before = self.needs.deployed.get(self.service.name)
+        if before is not None and any(
+            each.startswith(f"{source}:") for each in before.config.get("volumes", ())
+        ):
+            return
         self.service.warn(
             entry,
             f"{source} is a path on the node",

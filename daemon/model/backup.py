@@ -48,6 +48,8 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     snapshots: dict[str, int] = {}
     #: why the last backup has failed.
     error: str = ""
+    #: the time of the newest snapshot that has vanished with its repository.
+    lost_ns: int = 0
     create_index: int = 0
     modify_index: int = 0
 

@@ -52,6 +52,8 @@ class Step(StrEnum):
     COPY = "copy"
     SYNC = "sync"
     RESTORE = "restore"
+    #: wait until the batch jobs among the users have finished, because they would start over.
+    WAIT = "wait"
     #: wait until all users have ended.
     STOP = "stop"
     #: open the repository, so that no task is stopped for a backup that cannot succeed.
@@ -276,6 +278,11 @@ def modes(request: VolumeRequest) -> tuple[str, str]:
 def anonymous_name(job_id: str, group: str) -> str:
     """The name of the volume in which a group keeps the anonymous volumes of its containers."""
     return f"{job_id}.{group}.anonymous"
+
+
+def bound_id(job: Job) -> str:
+    """The id under which a job has its bindings. The launches of a periodic job share theirs."""
+    return job.parent_id if job.parent_id and not job.dispatched else job.id
 
 
 def requests_of(job_id: str, group: TaskGroup) -> list[VolumeRequest]:

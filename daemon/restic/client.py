@@ -75,10 +75,13 @@ class _Run:
     errors: deque[str] = field(default_factory=lambda: deque(maxlen=4))
     #: why the first file that exists could not be read.
     unread: str = ""
+    #: files that have not changed are passed without reading them.
+    files_done: int = 0
 
     def printed(self, line: bytes) -> None:
         value = _json(line)
         if isinstance(value, dict) and value.get("message_type") == "status":
+            self.files_done = value.get("files_done", 0)
             if self.progress is not None:
                 self.progress(
                     value.get("bytes_done") or value.get("bytes_restored", 0), value.get("total_bytes", 0)
@@ -96,7 +99,9 @@ class _Run:
                 path = Path(self.folder).parent / value.get("item", "")
                 self.unread = self.unread or (text if os.path.lexists(path) else "")
         # not the frames of a Go stack trace
-        if text.strip() and not re.match(r"\t|github\.com/|golang\.org/|(main|runtime)\.", text):
+        if text.strip() and not re.match(
+            r".*signal interrupt|Remove\(<lock|\t|github\.com/|golang\.org/|(main|runtime)\.", text
+        ):
             self.errors.append(" ".join(text.removeprefix("Fatal: ").split())[:300])
 
 
@@ -113,8 +118,8 @@ class Restic:
         self._access = access
         self._options = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
 
-    async def prepare(self) -> None:
-        """Create the repository if there is none, and remove the locks of commands that were killed."""
+    async def prepare(self) -> bool:
+        """Make sure that the repository can be locked and written. Returns whether it had to be created."""
         above = os.path.dirname(self._access.location.removeprefix("local:"))
         # restic would create it, and fill the disk on which a share should be mounted
         if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
@@ -127,6 +132,13 @@ class Restic:
             if not re.search("no such file|does not exist|not found", error.message, re.IGNORECASE):
                 raise
             await self._run(_Run(stall_s=OPEN_S), "init")
+            return True
+        await self._run(_Run(stall_s=OPEN_S), "key", "list")
+        return False
+
+    async def check(self) -> None:
+        """Verify that the repository has all files that its snapshots need, without reading their contents."""
+        await self._run(_Run(), "check", "--with-cache")
 
     async def snapshots(self) -> dict[str, int]:
         """The short ids of the newest snapshots with their times, the oldest first."""
@@ -134,9 +146,9 @@ class Restic:
         found = sorted((datetime.fromisoformat(each["time"]).timestamp(), each["id"][:8]) for each in listed)
         return {id_: int(time_s * NS_PER_S) for time_s, id_ in found[-SNAPSHOTS_LISTED:]}
 
-    async def back_up(self, folder: str, progress: Progress) -> None:
+    async def back_up(self, folder: str, progress: Progress, stall_s: float) -> None:
         """Store a snapshot with this directory as its only entry. An incomplete snapshot is removed."""
-        run = _Run(folder=folder, progress=progress)
+        run = _Run(folder=folder, progress=progress, stall_s=stall_s)
         summary = await self._run(run, "backup", "--", os.path.basename(folder))
         if run.unread:
             await self._run(_Run(), "forget", summary["snapshot_id"])
@@ -215,6 +227,11 @@ class Restic:
             why = why.replace(secret, "<redacted>")
         if "wrong password" in why:
             raise WrongPassword(f"the password does not open the repository {access.location}")
+        if "already locked" in why:
+            why = (
+                "another restic has locked it; if that one was killed, the next backup after 30 minutes removes "
+                "the lock"
+            )
         raise ResticError(f"restic failed on the repository {access.location}: {why}")
 
 
@@ -231,7 +248,7 @@ async def _supervise(process: asyncio.subprocess.Process, run: _Run) -> int | No
         tasks: list[asyncio.Task[Any]] = [scope.spawn(each, "restic") for each in parts]
         try:
             while (await asyncio.wait(tasks, timeout=stall_s))[1]:
-                before, transferred = transferred, _transferred(process.pid)
+                before, transferred = transferred, _transferred(process.pid) + run.files_done * _STALL_BYTES
                 if transferred < before + _STALL_BYTES:
                     run.errors.append(f"(no progress for {stall_s:g} s)")
                     return None

@@ -17,6 +17,7 @@ from daemon.model.volume import (
     JobBindings,
     VolumeClaim,
     VolumeWriter,
+    bound_id,
     modes,
     requests_of,
     source_of,
@@ -108,7 +109,8 @@ class Volumes:
 
     def bindings(self, namespace: str, job_id: str) -> tuple[Binding, ...]:
         """Where the allocation indexes of a job have their data."""
-        row = self._tables.bindings.get((namespace, job_id))
+        job = self._tables.jobs.get((namespace, job_id))
+        row = self._tables.bindings.get((namespace, bound_id(job) if job is not None else job_id))
         return row.bindings if row is not None else ()
 
     def bound(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
@@ -131,7 +133,9 @@ class Volumes:
                 )
         after = tuple(found.values())
         return (
-            JobBindings(namespace=job.namespace, job_id=job.id, bindings=after) if after != before else None
+            JobBindings(namespace=job.namespace, job_id=bound_id(job), bindings=after)
+            if after != before
+            else None
         )
 
     def earlier_bindings(self) -> list[JobBindings]:

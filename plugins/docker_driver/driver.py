@@ -423,12 +423,15 @@ class DockerDriver(Driver):
         found = stats_of(sample, tracked.cpu, time.monotonic_ns())
         return msgspec.structs.replace(found, timestamp_ns=time.time_ns())
 
-    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
         """The task's events show the progress."""
         config, user = decode(DockerConfig, {"image": image, "pull_policy": policy}), f"update of {task_id}"
+        before = await self.images.local_id(image)
         image_id = await self.launcher.pull(task_id, config, namespace, force=policy == "always", user=user)
         self.images.release(image_id, user, _PULLED_AHEAD_S)
-        return task_id in self._tasks and self._tasks[task_id].state.image_id != image_id
+        return before not in ("", image_id), task_id in self._tasks and self._tasks[
+            task_id
+        ].state.image_id != image_id
 
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""

@@ -105,6 +105,24 @@ def test_an_image_is_built_when_it_is_missing_or_the_policy_says_so(site):
     site.client.remove_image("app-a", force=True)
 
 
+@compared
+def test_a_rebuilt_migration_runs_again_before_a_server_without_root(site):
+    more = """    command: sh -c 'echo -n $$WORD >>/d/index.html'
+    volumes: ["d:/d"]
+  web:
+    image: $BUSYBOX
+    init: true
+    user: "999"
+    command: httpd -fp 80 -h /d
+    volumes: ["d:/d"]
+    depends_on: {a: {condition: service_completed_successfully}}
+volumes: {d: }
+--- """
+    for word, page in ("1", "1"), ("2", "12"):
+        site.up("m", BUILT.replace("--- ", more), WORD=word, POLICY="build")
+        site.expect(page, site.sh, "m/web", "wget -qO- http://web.m_default/")
+
+
 def test_an_image_from_another_engine_is_pushed_or_refused(encamp, tmp_path, monkeypatch):
     (config := tmp_path / "registry.yaml").write_text(
         "version: 0.1\nstorage: {inmemory: {}}\nhttp: {addr: '127.0.0.1:5000'}"
@@ -140,6 +158,11 @@ def test_a_project_is_adopted_written_to_and_taken_back(compose, encamp, tmp_pat
     add(compose, "a")
     file = compose.write("shop", HOST=host, COMMAND="false", RESTART="no")
     assert 'Docker volume "shop_named"' in run("job", "plan", file, check=False).stderr
+    assert "Docker Compose runs the project" in run("job", "run", file, check=False).stderr
+    assert (
+        "another value of VERSION"
+        in run("job", "run", "-adopt", "-var", "VERSION=9", file, check=False).stderr
+    )
     failed = run("job", "run", "-adopt", file, check=False, limit_s=180)
     assert failed.returncode and "was started again" in failed.stderr, failed.stderr
     assert compose.inspect("shop/db")["HostConfig"]["RestartPolicy"]["Name"] == "always"

@@ -279,7 +279,7 @@ class Folder:
             unset = (each for each in result.warnings if each.summary.endswith(IS_UNSET))
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
-        declared.outdated = []
+        declared.is_project = True
         if self.root:
             # a commit must not run its Dockerfile on the watcher's machine
             self._check(
@@ -294,7 +294,7 @@ class Folder:
         elif self.session is not None:
             from daemon.cli.compose_local import warn_of_docker_volumes
 
-            declared.builds = result.needs.builds
+            declared.local = result.needs
             warn_of_docker_volumes(self.session, result.needs)
         yield from needed(declared.job, result.needs, declared.key.region)
         yield declared

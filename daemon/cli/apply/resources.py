@@ -6,7 +6,7 @@ import dataclasses
 import hashlib
 import uuid
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -31,7 +31,6 @@ from daemon.model.rollout import for_region
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, node_changes
 
 if TYPE_CHECKING:
-    from daemon.compose.build import Build
     from daemon.compose.storage import Needs
     from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
@@ -136,7 +135,11 @@ def remove(session: Session, key: Key) -> None:
 
 
 def _changed(old: Any, new: Any, names: Any) -> Difference:
-    differing = tuple(f"{name} changes" for name in names if getattr(old, name) != getattr(new, name))
+    differing = tuple(
+        f"{name} {'is removed' if getattr(new, name) is None else 'changes'}"
+        for name in names
+        if getattr(old, name) != getattr(new, name)
+    )
     return Difference(UPDATE if differing else "", differing)
 
 
@@ -302,25 +305,25 @@ class DeclaredJob(Resource):
     is_written: bool = False
     #: the evaluation of that write, until it is known to have ended.
     eval_id: str = ""
-    #: of a Compose project: the allocations that `pull` has found to run an old image.
-    outdated: list[str] | None = None
-    #: of a Compose project whose images may be built, and the images that were pushed.
-    builds: Sequence[Build] = ()
-    pushed: Collection[str] = ()
+    is_project: bool = False
+    #: of a Compose project for which the user's engine is used, and the images that `build` has changed.
+    local: Needs | None = None
+    built: dict[str, bool] = dataclasses.field(default_factory=dict)
 
     def build(self, session: Session) -> None:
         """Raises: Conflict."""
-        if self.builds:
-            from daemon.cli.compose_local import provide_images
+        if self.local is not None:
+            from daemon.cli.compose_local import provide_images, require_not_in_compose
 
-            self.pushed = provide_images(session, self.job, self.builds)
+            require_not_in_compose(session, self.job, self.local)
+            self.built = provide_images(session, self.job, self.local)
 
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
         """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
-        if self.outdated is not None:
+        if self.is_project:
             from daemon.cli.compose_update import pull_first
 
-            self.outdated = pull_first(session, self.job, meanwhile, self.pushed)
+            self.job = pull_first(session, self.job, meanwhile, self.built)
 
     @property
     def keys(self) -> tuple[Key, ...]:
@@ -380,10 +383,6 @@ class DeclaredJob(Resource):
             jobs.JOB_REGISTER, job=self.job, submission=self.source, timeout_s=_JOB_S, **wish
         )
         self.is_written, self.eval_id = True, answer.eval_id
-        if self.outdated:
-            from daemon.cli.compose_update import replace_outdated
-
-            self.eval_id = replace_outdated(session, self.job, self.outdated) or self.eval_id
         for warning in answer.warnings:
             session.console.warn(f"{self.key}: {warning}")
         return answer.job_modify_index

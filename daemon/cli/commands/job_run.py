@@ -8,7 +8,6 @@ import time
 from typing import Any
 
 import click
-from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
@@ -98,35 +97,34 @@ def run(
         console.json({"Job": job})
         return 0
     with connect.session(settings, console) as session:
-        outdated = []
         if adopt and needs is not None:
             from daemon.cli.compose_adopt import Adoption
 
             adoption = Adoption(session, job, needs)
             adoption.confirm(yes=yes)
-            return adoption.run(
-                source, lambda each: _submit(session, each, source, [], **wishes), build=build
-            )
+            return adoption.run(source, lambda each: _submit(session, each, source, **wishes), build=build)
         if needs is not None:
             from daemon.cli.apply.resources import needed
-            from daemon.cli.compose_local import provide_images, warn_of_docker_volumes
+            from daemon.cli.compose_local import (
+                provide_images,
+                require_not_in_compose,
+                warn_of_docker_volumes,
+            )
             from daemon.cli.compose_update import pull_first
 
+            require_not_in_compose(session, job, needs)
             warn_of_docker_volumes(session, needs)
-            outdated = pull_first(
-                session, job, pushed=provide_images(session, job, needs.builds, always=build)
-            )
+            job = pull_first(session, job, built=provide_images(session, job, needs, always=build))
             for each in needed(job, needs):
                 if each.compare(session).action:
                     each.write(session)
-        return _submit(session, job, source, outdated, **wishes)
+        return _submit(session, job, source, **wishes)
 
 
 def _submit(
     session: Session,
     job: Job,
     source: JobSource,
-    outdated: list[str],
     *,
     check_index: int | None,
     detach: bool,
@@ -151,10 +149,6 @@ def _submit(
     )
     for warning in answer.warnings:
         session.console.warn(warning)
-    if outdated:
-        from daemon.cli.compose_update import replace_outdated
-
-        answer = replace(answer, eval_id=replace_outdated(session, job, outdated) or answer.eval_id)
     if answer.rollout_id and not detach:
         from daemon.cli.following import rollout
 

@@ -101,7 +101,16 @@ def put_host_volume(
     session: Session, wanted: DynamicVolume, namespace: str, *, is_new: bool, detach: bool = False
 ) -> None:
     """Create or change a host volume, and wait until it is ready. Raises: Conflict."""
+    before = None if is_new else session.call(VOLUME_GET, id=wanted.id, namespace=namespace).volume
     session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
+    if before is not None and before.backup and not wanted.backup:
+        session.console.warn(
+            f'volume "{wanted.name}" is no longer backed up, because its file has no backup block'
+        )
+    if before is not None and not before.node_id.startswith(wanted.node_id):
+        session.console.warn(
+            f'node_id has no effect: volume "{wanted.name}" has moved to node {short(before.node_id)}'
+        )
     if detach:
         session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
         return

@@ -148,7 +148,7 @@ class DrainWatch:
             text += f"; not moved yet: {jobs}{more}"
         assert node.drain_strategy is not None
         lines = [Line(f"{text}; {deadline_words(node.drain_strategy, now_ns)}")]
-        if stuck:
+        if stuck and not node.drain_strategy.move_volumes:
             places = Counter(alloc.job_id for alloc in stuck)
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))
             lines.append(

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
 from daemon.cli.session import Session
-from daemon.cli.text import clean, short
-from daemon.cli.views.volumes import STEPS, amount
+from daemon.cli.text import clean, iso, short
+from daemon.cli.views.volumes import STEPS, amount, lost
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable
 from daemon.model.node import Node
@@ -99,6 +99,7 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
     if detach:
         session.console.line(f"The {what} has begun; `encamp volume status {name}` shows its progress.")
         return
+    known = found
     if found.companions:
         session.console.progress([f"These volumes move with it: {', '.join(found.companions)}"])
     with Meter() as meter:
@@ -123,18 +124,24 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
         )
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
+    if lost(found.repository) != lost(known.repository):
+        session.console.warn(lost(found.repository))
     session.console.lines(_result(found))
+    if known.companions:
+        session.console.line(
+            "The other volumes leave superseded copies too; `encamp volume list` shows them."
+        )
 
 
 def _result(found: VolumeResponse) -> list[str]:
     volume, operation = found.volume, found.volume.operation
     assert operation is not None
+    snapshots = found.repository.snapshots if found.repository else {}
+    snapshot = operation.snapshot[:8] or max(snapshots, key=snapshots.__getitem__, default="latest")
     if operation.kind == BACKUP:
-        snapshots = found.repository.snapshots if found.repository else {}
-        return [
-            f'Stored snapshot {max(snapshots, key=snapshots.__getitem__, default="")} of volume "{volume.name}".'
-        ]
-    done = "has moved to" if operation.kind == MOVE else "is restored on"
+        return [f'Stored snapshot {snapshot} of volume "{volume.name}".']
+    taken = f" of {iso(snapshots[snapshot])}" if snapshot in snapshots else ""
+    done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     return [
         f'Volume "{volume.name}" {done} node {short(volume.node_id)}, at {clean(volume.host_path)}.',
         *(f"`encamp job status {clean(each)}` shows the job starting there." for each in operation.jobs),

@@ -17,11 +17,12 @@ STEPS = {
     Step.COPY: "copying the data",
     Step.SYNC: "copying the last changes",
     Step.RESTORE: "restoring the snapshot into a new directory",
+    Step.WAIT: "waiting for batch jobs that use the volume",
     Step.STOP: "stopping the allocations that use the volume",
     Step.CHECK: "preparing the backup",
     Step.BACKUP: "storing a snapshot",
     Step.OFFLINE_BACKUP: "storing a snapshot",
-    Step.PRUNE: "removing old snapshots",
+    Step.PRUNE: "checking the repository, and removing old snapshots",
 }
 
 
@@ -82,10 +83,12 @@ def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
         )
         yield "Last Backup", _newest(row, now_ns)
         yield "Backup Error", found.backup_problem or (row.error if row else "")
+        yield "Lost Backups", lost(row)
     if (operation := volume.operation) is None:
         return
     if volume.step:
         yield "In Progress", f"{operation.kind}: {STEPS[volume.step]} {amount(found)}".strip()
+        yield "Step Began", age(operation.modify_time_ns, now_ns)
     elif operation.kind != BACKUP:
         result = f"failed: {operation.error}" if operation.error else "complete"
         yield f"Last {operation.kind.title()}", f"{age(operation.modify_time_ns, now_ns)}, {result}"
@@ -95,9 +98,17 @@ def _newest(row: BackupRepository | None, now_ns: int) -> str:
     return age(row.newest_ns, now_ns) if row and row.snapshots else "never"
 
 
+def lost(row: BackupRepository | None) -> str:
+    """Says that a repository had vanished; "" if it has not."""
+    return f"the snapshots until {iso(row.lost_ns)} were missing in the target" if row and row.lost_ns else ""
+
+
 def _failures(rows: Sequence[BackupRepository]) -> Report:
     return section(
-        "Failed Backups", pairs((each.volume_name or each.folder, each.error) for each in rows if each.error)
+        "Problems",
+        pairs(
+            (row.volume_name or row.folder, text) for row in rows for text in (row.error, lost(row)) if text
+        ),
     )
 
 
@@ -106,6 +117,7 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
     cells = (
         (
             each.volume_name or "(cluster state)",
+            short(each.volume_id),
             each.namespace,
             each.target,
             str(len(each.snapshots)),
@@ -114,7 +126,7 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
         )
         for each in rows
     )
-    header = ("Volume", "Namespace", "Target", "Snapshots", "Newest", "Status")
+    header = ("Volume", "Volume ID", "Namespace", "Target", "Snapshots", "Newest", "Status")
     return table(header, cells) + _failures(rows) if rows else ["No backups"]
 
 

@@ -18,7 +18,7 @@ from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.volume import READY, DynamicVolume
 from daemon.nomad_json.allocs import alloc_stub
 from daemon.nomad_json.csi import volume_stub
-from daemon.nomad_json.read import member
+from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.volumes import wanted_volume
 from daemon.nomad_json.write import to_nomad
 
@@ -111,6 +111,20 @@ async def delete(exchange: Exchange) -> dict[str, Any]:
         if left.state_description:
             raise HttpError(500, f'volume "{left.name}" was not deleted: {left.state_description}')
     return {"Index": answer.index}
+
+
+@route(api.VOLUME_RESTORE)
+async def restore(exchange: Exchange) -> dict[str, Any]:
+    """Begin a restore, with `Snapshot`, `NodeID` and `Force`. The volume's `Operation` shows the result."""
+    body = {} if exchange.body is None else exchange.require_body()
+    # with a misspelt field, the wrong snapshot would replace the data
+    if unknown := [key for key in body if key.lower() not in ("snapshot", "nodeid", "force")]:
+        raise HttpError(400, f"a restore has no field {unknown[0]!r}; it has Snapshot, NodeID and Force")
+    wanted = from_nomad(
+        {key: member(body, key) for key in body} | {"ID": exchange.path["id"]}, api.VolumeRestoreRequest, []
+    )
+    given = {key: getattr(wanted, key) for key in ("id", "snapshot", "node_id", "force")}
+    return {"Index": (await exchange.ask(api.VOLUME_RESTORE, **given)).index}
 
 
 @route(api.CLAIM_LIST)

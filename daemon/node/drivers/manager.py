@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("encamp.node")
 
+_DETECTION_S = 300
+
 _FINGERPRINT_S = 10.0
 #: an unhealthy driver is checked more often, so that it can be used again soon.
 _UNHEALTHY_PERIOD_S = 5.0
@@ -175,6 +177,13 @@ class DriverManager:
         if not info.detected:
             raise DriverError(f"driver {name!r} cannot be used on this node: {info.health_description}")
         return remote
+
+    async def await_detection(self, name: str) -> None:
+        """For a task that has run here before: after a reboot, its engine may start later than the agent."""
+        for _ in range(_DETECTION_S):
+            if name not in self.infos or self.infos[name].detected:
+                return
+            await asyncio.sleep(1)
 
     def held(self, name: str) -> RemoteDriver | None:
         """The driver, whatever its health: for tasks that it runs already."""

@@ -72,7 +72,7 @@ class RemoteDriver:
         """Resource usage of a task."""
         return await self._host.call(self._driver.stats(task_id), timeout_s=10.0)
 
-    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> bool:
+    async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
         """Get an image before an update needs it."""
         return await self._host.call(
             self._driver.pull_image(task_id, image, policy, namespace), timeout_s=START_S

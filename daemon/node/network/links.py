@@ -10,6 +10,7 @@ import os
 import socket
 import struct
 from collections.abc import Collection, Iterable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -28,6 +29,7 @@ from daemon.node.network.plan import (
     uplinks,
 )
 from daemon.node.network.programs import NAMESPACES, has_link
+from plugins import syscalls
 
 _ETHERNET_MTU = 1500
 #: netdevice(7): the request for an interface's MTU, and its `struct ifreq`.
@@ -72,6 +74,19 @@ def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
     for lease in leases:
         inside = [*first, *inside_links(bridge, lease.address)]
         programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
+        if lease.membership.name:
+            # in a thread that ends afterwards, because it enters the namespace
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(_allow_as_docker, namespace_of(bridge, lease.alloc_id)).result()
+
+
+def _allow_as_docker(namespace: Path) -> None:
+    """Images expect that any user may listen on low ports, and ping. A container may have /proc/sys read-only."""
+    with namespace.open() as file:
+        syscalls.setns(file.fileno(), syscalls.CLONE_NEWNET)
+    for name, value in (("ip_unprivileged_port_start", "0"), ("ping_group_range", "0 2147483647")):
+        with suppress(OSError):
+            Path("/proc/sys/net/ipv4", name).write_text(value)
 
 
 def _mtu() -> int:

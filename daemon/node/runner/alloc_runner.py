@@ -349,17 +349,17 @@ class AllocRunner:
         return runner.driver(), id_
 
     async def pull_image(self, task: str, image: str, policy: str) -> bool:
-        """Get an image with the job's rights. Returns whether `task` runs another one. Raises NotFound, DriverError."""
+        """Get an image with the job's rights. Returns whether it is new for `task`. Raises NotFound, DriverError."""
         job = self.placed.job
         names = [each.name for each in self.placed.group.tasks if "image" in each.config]
         name = task if task in names else next(iter(names), "")
         if (runner := self._task_runners.get(name)) is None or self.done.is_set():
             raise NotFound(f"allocation {self.alloc_id} has no container")
         id_ = runner.id_of(self.core.tasks[name].record.attempt)
-        differs = await runner.driver().pull_image(
+        is_replaced, differs = await runner.driver().pull_image(
             id_, image, policy, job.namespace if job.restricted else ""
         )
-        return differs and name == task
+        return differs if name == task else is_replaced
 
     async def check_space(self) -> None:
         """Raises Conflict if a task that is stopped now could not start again."""

@@ -41,11 +41,11 @@ class VolumeEndpoints:
         from daemon.fetch.tar_streams import gathered
         from daemon.node.volumes.archives import export
 
-        path = await self._manager().path(request.storage_id)
-        with _explained("the volume cannot be exported"), closing(export(path, request.path)) as pieces:
-            frames = gathered(pieces)
-            while frame := await in_thread(lambda: next(frames, b"")):
-                await call.stream.send(frame)
+        async with self._manager().kept(request.storage_id) as path:
+            with _explained("the volume cannot be exported"), closing(export(path, request.path)) as pieces:
+                frames = gathered(pieces)
+                while frame := await in_thread(lambda: next(frames, b"")):
+                    await call.stream.send(frame)
 
     @handles(api.WRITE_ARCHIVE)
     async def import_(self, request: api.NodeVolumeRequest, call: Call) -> None:

@@ -23,7 +23,7 @@ FindTask = Callable[[str], tuple[RemoteDriver, str]]
 Expand = Callable[[str, Iterable[str]], list[str]]
 
 
-class _Output(NoInput):
+class OutputTail(NoInput):
     """Keeps the end of the output, where a script says why it fails."""
 
     data = b""
@@ -34,7 +34,7 @@ class _Output(NoInput):
 
 async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Result:
     """Run the script once. Whatever goes wrong is a result."""
-    io = _Output()
+    io = OutputTail()
     try:
         driver, task_id = find_task(probe.task)
         async with asyncio.timeout(probe.timeout_s):

@@ -67,6 +67,7 @@ class _Volume:
     tried: asyncio.Event = field(default_factory=asyncio.Event)
     #: held during an import.
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    exports: int = 0
     #: the operation and the step that `work` performs.
     doing: tuple[str, Step | None] = ("", None)
     work: Scope | None = None
@@ -149,6 +150,16 @@ class VolumeManager:
             raise Conflict(f'volume "{volume.record.name}" is in use; `encamp volume status` shows by what')
         async with volume.lock:
             yield path
+
+    @asynccontextmanager
+    async def kept(self, storage_id: str) -> AsyncIterator[str]:
+        """Like `path`. The volume is not deleted before the end of the block."""
+        path, volume = await self.path(storage_id), self._volumes[storage_id]
+        volume.exports += 1
+        try:
+            yield path
+        finally:
+            volume.exports -= 1
 
     async def anonymous_path(self, alloc: Allocation) -> str:
         """Where a group that has no such volume yet keeps its anonymous volumes. Raises: OSError."""
@@ -243,6 +254,8 @@ class VolumeManager:
                         f"plugin {record.plugin_id} returned {path}, which another volume has"
                     )
                 volume.path, outcome = path, replace(outcome, host_path=path, capacity_bytes=size)
+            elif volume.exports:
+                raise VolumeProblem("an export is in progress")
             elif users := self._site.users(record):
                 # the servers do not know of one whose job was purged, or that they took for lost
                 raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not ended yet")

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from daemon.model.volume import DynamicVolume
 from daemon.node.config import NodeConfig
+from daemon.node.disk.layout import AllocLayout
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.runner.taskconfig import Placed
@@ -18,6 +19,7 @@ class User(Protocol):
     """The runner of an allocation."""
 
     placed: Placed
+    layout: AllocLayout
     done: asyncio.Event
 
     @property

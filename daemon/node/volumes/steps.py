@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import shlex
 import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
@@ -22,6 +21,7 @@ from daemon.aio.threads import in_thread
 from daemon.api import volume_data as api
 from daemon.api.operation import Operation
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobType
 from daemon.model.errors import (
     Conflict,
     DeadlineExceeded,
@@ -32,11 +32,11 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.volume import DynamicVolume, Step
-from daemon.node.drivers.remote import NoInput
+from daemon.node.services.script import OutputTail
 from daemon.node.volumes import files
 from daemon.node.volumes.mirror import Mirror, batches
-from daemon.node.volumes.site import Site
-from daemon.restic.client import Restic
+from daemon.node.volumes.site import Site, User
+from daemon.restic.client import STALL_S, Restic
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
 from plugins.folder import Folder
@@ -53,10 +53,14 @@ AGAIN_S = 0.5
 #: for poststop tasks, and for the action of `before`.
 _POSTSTOP_S = 300.0
 ACTION_S = 6 * 3600.0
+#: for batch jobs, and for a storage that accepts no data while jobs are stopped.
+_BATCH_S = 3600.0
+_OFFLINE_STALL_S = 60.0
 #: the users stop after a pass that was this short, or after so many passes.
 _SHORT_PASS_S = 5.0
 _PASSES_MAX = 3
 _REQUESTS = 4
+_ACTION_LOG = "backup-action.log"
 _RESTORING = ".encamp-restore"
 
 
@@ -86,7 +90,11 @@ class Steps:
             grant = await self._call(api.NODE_BEGIN_STEP, self._report)
             async with Scope("progress") as scope:
                 scope.spawn(self._report_progress(), "progress")
-                await (self._await_users() if step == Step.STOP else self._work(step, path(), grant))
+                await (
+                    self._await_users(step)
+                    if step in (Step.WAIT, Step.STOP)
+                    else self._work(step, path(), grant)
+                )
         except (EncampError, DriverError, OSError, ValueError, sqlite3.Error) as error:
             why = f"on node {self._site.config.name}: {error}"
         except Exception as error:
@@ -122,6 +130,8 @@ class Steps:
                     await self._call(api.NODE_REPORT_STEP, sent := self._report)
 
     async def _work(self, step: Step, path: str, grant: api.StepGrant) -> None:
+        if not await asyncio.to_thread(os.path.isdir, path):
+            raise Conflict(f"the volume's directory {path} is gone; is the disk mounted?")
         if grant.access is None:
             await self._copy(path, grant.index, is_final=step == Step.SYNC)
             return
@@ -131,37 +141,52 @@ class Steps:
             if policy is None:
                 await self._restore(restic, path)
             elif step == Step.CHECK:
-                await restic.prepare()
+                if await restic.prepare():
+                    self._report = replace(self._report, snapshots={})
                 if policy.before and (
                     Step.STOP not in self._operation.steps or self._site.users(self._record)
                 ):
                     await self._run_action(policy.before)
             elif step == Step.PRUNE:
-                try:
-                    await restic.prune(policy.keep)
-                except Conflict as error:
-                    self._report = replace(self._report, snapshots=await restic.snapshots())
-                    raise Conflict(
-                        f"the snapshot was stored, but old ones were not removed: {error}"
-                    ) from None
-                self._report = replace(self._report, snapshots=await restic.snapshots())
+                await self._prune(restic, path, policy.keep)
             else:
-                await restic.back_up(await asyncio.to_thread(os.path.realpath, path), self._progress)
+                stall_s = _OFFLINE_STALL_S if step == Step.OFFLINE_BACKUP else STALL_S
+                await restic.back_up(await asyncio.to_thread(os.path.realpath, path), self._progress, stall_s)
 
-    async def _await_users(self) -> None:
-        """The servers have stopped them; only this node knows when they have ended."""
-        limit_s = (
-            _POSTSTOP_S
-            + sum(each.placed.group.stop_limit_ns for each in self._site.users(self._record)) / NS_PER_S
-        )
+    async def _await_users(self, step: Step) -> None:
+        """The servers stop them, except for batch jobs; only this node knows when they have ended."""
+
+        def awaited() -> list[User]:
+            found = self._site.users(self._record)
+            return [
+                each
+                for each in found
+                if step == Step.STOP or each.placed.job.type in (JobType.BATCH, JobType.SYSBATCH)
+            ]
+
+        stop_s = _POSTSTOP_S + sum(each.placed.group.stop_limit_ns for each in awaited()) / NS_PER_S
         try:
-            async with asyncio.timeout(limit_s):
-                while users := self._site.users(self._record):
+            async with asyncio.timeout(limit_s := stop_s if step == Step.STOP else _BATCH_S):
+                while users := awaited():
                     await users[0].done.wait()
         except TimeoutError:
             raise Conflict(
-                f"allocation {users[0].placed.alloc.id[:8]} has not ended within {limit_s:.0f} s"
+                f'job "{users[0].placed.job.id}" has not ended within {limit_s:.0f} s; stop it, and try again'
             ) from None
+
+    async def _prune(self, restic: Restic, path: str, keep: dict[str, int]) -> None:
+        """An empty volume may be a disk that is not mounted, and its snapshot must not displace those with data."""
+        self._report = replace(self._report, snapshots=await restic.snapshots())
+        doing = "it may be unusable, because the check of the repository has failed"
+        try:
+            await restic.check()
+            doing = "old ones were not removed"
+            with Folder.at(path) as root:
+                if keep and not await in_thread(files.is_empty, root):
+                    await restic.prune(keep)
+                    self._report = replace(self._report, snapshots=await restic.snapshots())
+        except Conflict as error:
+            raise Conflict(f"a snapshot was stored, but {doing}: {error}") from None
 
     async def _run_action(self, name: str) -> None:
         if self._site.config.client.disable_remote_exec:
@@ -177,25 +202,24 @@ class Steps:
         if not having:
             raise Conflict(f'no running task that uses the volume has the action "{name}"')
         for runner, task in having:
-            running, task_id = runner.running(task)
+            (running, task_id), output = runner.running(task), OutputTail()
             try:
                 async with asyncio.timeout(ACTION_S):
-                    ended = await running.driver().exec(
-                        task_id, running.action(name), tty=False, io=NoInput()
-                    )
+                    ended = await running.driver().exec(task_id, running.action(name), tty=False, io=output)
             except TimeoutError:
                 raise Conflict(
                     f'the action "{name}" has not ended within {ACTION_S / 3600:g} hours'
                 ) from None
             if not ended.successful:
-                # without the output, which the readers of a volume may not be allowed to see
+                # not in the error, because the readers of a volume may not be allowed to see logs
+                with suppress(OSError), Folder.at(runner.layout.root) as root, root.folder("alloc") as shared:
+                    await in_thread(shared.write, _ACTION_LOG, output.data)
                 how = ended.error or (
                     f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
                 )
                 raise Conflict(
-                    f'the action "{name}" failed with {how}; `encamp job action -job '
-                    f"{shlex.quote(runner.placed.job.id)} "
-                    f"{name}` shows its output"
+                    f'the action "{name}" failed with {how}; `encamp alloc fs {runner.placed.alloc.id[:8]} '
+                    f"alloc/{_ACTION_LOG}` shows its last output"
                 )
 
     async def _restore(self, restic: Restic, path: str) -> None:

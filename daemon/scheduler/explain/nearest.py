@@ -234,7 +234,9 @@ _SIMPLE = {
     "csi": "{subject}",
     "colocate": "{subject}",
     "binding": "{subject}",
-    "volume_offline": "wait for the operation that `encamp volume status {subject}` shows",
+    "volume_offline": (
+        "wait for the operation that `encamp volume status {subject}` shows, or end it with `volume cancel`"
+    ),
     "volume_sticky": 'drop sticky: host volume "{subject}" on {name} is static',
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
     "volume_mode": 'request host volume "{subject}" in a mode that it offers on {name}',
@@ -245,7 +247,10 @@ _SIMPLE = {
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
     "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
     "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',
-    "volume_elsewhere": "bring the volume {subject} to {name} with `encamp volume move` or `encamp volume restore`",
+    "volume_elsewhere": (
+        "bring the volume {subject} to {name} with `encamp volume move` or, if its node is lost, `encamp volume "
+        "restore -force`"
+    ),
     "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
     "cores": "request fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
     "free_cores": "free {subject} cores on {name}, or add a node",

@@ -9,6 +9,7 @@ has its name, and else a host volume.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
@@ -29,6 +30,7 @@ from daemon.model.volume import (
     VolumeClaim,
     anonymous_name,
     bindings_in_force,
+    bound_id,
     modes,
     shut_out,
     source_of,
@@ -85,8 +87,9 @@ class GroupVolumes:
         if row >= 0:
             mask[row] = True
         node = f'node "{self.fleet.names[row]}"' if row >= 0 else "a node that is gone"
-        data = f'the volume "{binding.volume}"' if binding.volume else "host paths"
-        words = f"{self.job.id} {binding.volume}" if binding.volume else f"-host-paths {self.job.id}"
+        data = f'the volume "{binding.volume}"' if binding.volume else "host paths or local images"
+        job_id = shlex.quote(bound_id(self.job))
+        words = f"{job_id} {binding.volume}" if binding.volume else f"-host-paths {job_id}"
         remedy = f"`encamp volume release {words}`, but only to start without the data on {node}"
         return Check("binding", f"its data is in {data} on {node}", mask, remedy)
 
@@ -188,7 +191,12 @@ class GroupVolumes:
     def _unready(self, source: str) -> list[Check]:
         found = []
         for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
-            ids = {each.id for each in self._named[source] if each.status == status}
+            # the operation waits for these, but the system scheduler stops what runs on an infeasible node
+            is_awaited = status == "offline" and self.job.type == JobType.SYSBATCH
+            busy = {each.node_id for each in self._allocs if is_awaited and not each.terminal}
+            ids = {
+                each.id for each in self._named[source] if each.status == status and each.node_id not in busy
+            }
             mask = ~self._rows(source, partial(_is_one_of, ids)) | self._static(source)
             kind, words = ("volume_offline", status) if status == "offline" else ("volume_state", "not ready")
             found.append(Check(kind, f'host volume "{source}" is {words}', mask, source))

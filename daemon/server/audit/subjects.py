@@ -67,6 +67,7 @@ NAMED = {
     "Deployment.SetAllocHealth": "deployment_id | healthy_allocation_ids unhealthy_allocation_ids",
     "Alloc.Stop": "id | no_shutdown_delay",
     "Allocations.Exec": "id | task action",
+    "Allocations.PullImage": "id | task image",
     "Allocations.Restart": "id | task all_tasks",
     "Allocations.Signal": "id | task signal",
     "Allocations.GarbageCollectAll": "id",

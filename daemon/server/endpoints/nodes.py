@@ -13,7 +13,7 @@ from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
@@ -160,7 +160,11 @@ class NodeEndpoints:
         for volume in volumes:
             call.require("host-volume-move", volume.namespace)
         for volume in volumes if not any(each.step for each in volumes) else ():
-            self._leader().volumes.planner().move(volume)
+            try:
+                self._leader().volumes.planner().move(volume)
+            except Conflict as error:
+                advice = "to leave it, move the other volumes with `encamp volume move`, and drain without -move-volumes"
+                raise Conflict(f"the drain was not started: {error.message}; {advice}") from None
 
     @handles(api.NODE_EVALUATE)
     async def evaluate(self, request: api.NodeWrite, call: Call) -> api.NodeEvalsResponse:

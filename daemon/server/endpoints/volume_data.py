@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.api.resource import payload
 from daemon.jobspec.rules.volumes import VOLUME_ID
 from daemon.model.backup import BackupRepository
-from daemon.model.enums import Trigger
+from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.node import Node
 from daemon.model.volume import (
@@ -26,10 +26,11 @@ from daemon.model.volume import (
     DynamicVolume,
     Step,
     anonymous_name,
+    bound_id,
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext
+from daemon.server.context import ServerContext, is_parent
 from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
@@ -42,6 +43,25 @@ from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, Volum
 
 class BackupTargetEndpoints(PlainEndpoints):
     """The handlers of backup targets."""
+
+    async def put(self, request: Any, call: Call) -> Empty:
+        """At a new location, the repositories have no snapshots until they are copied there or backed up again."""
+        context, name = self._context, request.target.name
+        before, answer = self._table.get(name), await super().put(request, call)
+        if before is not None and before.repository != request.target.repository:
+            why = (
+                "the target has a new location, and there has been no backup since; the listed snapshots were "
+                "not copied"
+            )
+            for key in [
+                each.key
+                for each in context.state.volumes.repositories.values()
+                if each.target == name and each.volume_id
+            ]:
+                await context.propose(
+                    BackupRepositoryUpdate(time_ns=context.clock.now_ns(), key=key, error=why)
+                )
+        return answer
 
     async def delete(self, request: api.Write, call: Call) -> Empty:
         """Raises: Conflict, while a volume names the target."""
@@ -125,13 +145,19 @@ class VolumeDataEndpoints:
             raise NotFound(
                 f"job {key[1]!r} is not bound to {request.volume or 'host paths'}; it is bound to {known}"
             )
-        job = context.state.job(*key)
+        jobs = (
+            each
+            for each in context.state.jobs()
+            if (each.namespace, bound_id(each)) == key and not is_parent(each)
+        )
         command = BindingsRelease(
             time_ns=context.clock.now_ns(),
             namespace=key[0],
             job_id=key[1],
             volume=request.volume,
-            evaluations=(context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else (),
+            evaluations=tuple(
+                context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if job.status != JobStatus.DEAD
+            ),
         )
         return Empty(index=(await context.propose(command)).index)
 
@@ -245,7 +271,7 @@ class VolumeDataEndpoints:
         """A node asks before it touches any data: it may know the step from a server that lags behind."""
         operation = (await self._performing(request)).operation
         assert operation is not None
-        key = operation.repository if request.step != Step.STOP else ""
+        key = operation.repository if request.step not in (Step.WAIT, Step.STOP) else ""
         access = self._repositories.access(self._repositories.get(key)) if key else None
         return api.StepGrant(index=self._context.state.index, access=access)
 

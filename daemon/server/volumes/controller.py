@@ -59,6 +59,9 @@ class VolumeController(Controller):
         self.progress = {key: value for key, value in self.progress.items() if key in current}
         for volume in volumes:
             wall_ns = self._context.clock.wall_ns()
+            if volume.backup is not None:
+                # so that it is listed, and its password is in a saved state, before its first backup
+                await self._repositories.ensure(repository_of(volume, volume.backup.target))
             if volume.step:
                 waits.append(_BUSY_S)
                 if why := rules.obstacle(state, volume):

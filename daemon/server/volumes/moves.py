@@ -124,7 +124,9 @@ class Planner:
         _require_no_host_paths(slots)
         target = self._destination(volumes, slots, node, needs_restic=False)
         return self._records(
-            volumes, target, VolumeOperation(id="", kind=MOVE, steps=(Step.COPY, Step.STOP, Step.SYNC))
+            volumes,
+            target,
+            VolumeOperation(id="", kind=MOVE, steps=(Step.COPY, Step.WAIT, Step.STOP, Step.SYNC)),
         )
 
     def restore(
@@ -152,7 +154,7 @@ class Planner:
             )
         elif RESTIC_ATTRIBUTE not in node.attributes:
             raise Conflict(f'volume "{volume.name}" cannot be restored on node {node.name}: {NO_RESTIC}')
-        steps = (Step.RESTORE,) if away else (Step.RESTORE, Step.STOP)
+        steps = (Step.RESTORE,) if away else (Step.RESTORE, Step.WAIT, Step.STOP)
         operation = VolumeOperation(
             id="", kind=RESTORE, steps=steps, repository=repository, snapshot=snapshot
         )
@@ -281,6 +283,7 @@ def _wanted_on(volume: DynamicVolume, node: Node) -> DynamicVolume:
 def _require_no_host_paths(slots: Sequence[Slot]) -> None:
     if slot := next((each for each in slots if each.has_host_paths), None):
         raise Conflict(
-            f'job "{slot.job.id}" also writes to host paths, which do not move; copy them to the other node, and '
+            f'job "{slot.job.id}" also needs host paths or local images, which do not move; copy them to the '
+            f"other node, and "
             f"then run `encamp volume release -host-paths {slot.job.id}`"
         )

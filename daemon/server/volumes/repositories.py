@@ -57,6 +57,8 @@ def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapsho
             f"{snapshot[:80]!r} is not a snapshot id; `encamp volume backups {volume.name}` lists them"
         )
     own = [each for each in rows if each.volume_id == volume.id]
+    if not any(each.snapshots for each in own) and any(each.snapshots for each in rows) and not snapshot:
+        own = []
     # the list in the state may be older than the repository
     found = [each for each in rows if snapshot[:8] in each.snapshots] or own
     if not found:

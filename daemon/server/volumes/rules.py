@@ -35,7 +35,7 @@ def backup_steps(state: State, volume: DynamicVolume) -> tuple[Step, ...]:
     """Without a user there is no task for `before`, so the volume stays offline until its files are read."""
     assert volume.backup is not None
     if volume.backup.stop_tasks or (volume.backup.before and next(state.volumes.uses(volume), None) is None):
-        return Step.CHECK, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
+        return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
     return Step.CHECK, Step.BACKUP, Step.PRUNE
 
 

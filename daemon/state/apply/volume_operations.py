@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from daemon.model.alloc import STOPPED_FOR_VOLUME
-from daemon.model.enums import DesiredStatus
+from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import Conflict
 from daemon.model.volume import BACKUP, DELETING, DynamicVolume, Step, VolumeOperation
 from daemon.state.apply.draft import Draft, applies
@@ -110,6 +110,9 @@ def _stop_users(draft: Draft, records: list[DynamicVolume], operation: VolumeOpe
         records, leaving=operation.source_node_id != operation.target_node_id
     ):
         jobs.add(user.job_id)
+        job = draft.tables.jobs.get((user.namespace, user.job_id))
+        if job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH) and Step.STOP in operation.steps:
+            continue  # it has begun after the step `wait`, and the node waits for it too
         if (before := draft.tables.allocs.bare(user.id)) is not None and not before.server_terminal:
             after = replace(
                 before,
@@ -178,5 +181,8 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
     """Store the result of a backup, or the snapshots that a restore has seen."""
     if (row := draft.tables.backup_repositories.get(command.key)) is not None:
         snapshots = row.snapshots if command.snapshots is None else command.snapshots
+        lost_ns = row.newest_ns if row.snapshots and not snapshots else row.lost_ns
         error = row.error if command.error is None else command.error
-        draft.upsert(draft.tables.backup_repositories, replace(row, snapshots=snapshots, error=error))
+        draft.upsert(
+            draft.tables.backup_repositories, replace(row, snapshots=snapshots, error=error, lost_ns=lost_ns)
+        )

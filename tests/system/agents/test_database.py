@@ -290,6 +290,8 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
         for pack in Path(access["Repository"]).glob("data/*/*"):
             pack.write_bytes(bytes(pack.stat().st_size))
         site.type("volume", "restore", "pg", fails="restic failed")
+        max(Path(access["Repository"]).glob("data/*/*"), key=os.path.getsize).unlink()
+        site.type("volume", "backup", "pg", fails="may be unusable")
         site.backup_block('before = "missing"')
         site.type("volume", "backup", "pg", fails='the action "missing"')
         site.backup_block("")
@@ -330,3 +332,12 @@ def test_an_archive_passes_between_two_nodes(place):
         assert described(json.loads(site.type("volume", "status", "-json", "copy"))["HostPath"]) == described(
             source
         )
+        Path(source, "0").write_bytes(bytes(40 << 20))
+        with subprocess.Popen(
+            [ENCAMP, "volume", "export", "pg"],
+            env=os.environ | site.cluster.environment(),
+            stdout=subprocess.PIPE,
+        ) as export:
+            export.stdout.read(1)
+            site.type("volume", "delete", "pg", fails="an export is in progress")
+            assert len(export.stdout.read()) > 46 << 20

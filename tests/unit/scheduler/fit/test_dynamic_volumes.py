@@ -177,4 +177,4 @@ def test_all_advice_keeps_the_data() -> None:
     w = MiniWorld([make_node("a"), make_node("b"), replace(make_node("c"), status=NodeStatus.DOWN)])
     first, second = w.run(asking(), volumes=(volume("c"),)).evaluation.failed_tg_allocs["web"].suggestions
     assert first.startswith('bring node "c" back')
-    assert "encamp volume restore" in second and 'without the data of "d" on node "c"' in second
+    assert "encamp volume restore" in second and 'the volume "d" on node "c"' in second

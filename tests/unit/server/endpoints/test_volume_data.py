@@ -7,12 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.api.operation import Kind
 from daemon.jobspec.parse import parse_job
 from daemon.model.backup import RESTIC_ATTRIBUTE, BackupTarget
+from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.policies import Constraint
+from daemon.model.policies import Constraint, PeriodicConfig
 from daemon.model.volume import (
     USUAL_CAPABILITIES,
     BackupPolicy,
@@ -21,7 +23,9 @@ from daemon.model.volume import (
     VolumeOutcome,
     plugin_attribute,
 )
+from daemon.model.write import WriteId
 from tests.support.aclkit import ask, token_for
+from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job, make_node
 
 ATTRIBUTES = {
@@ -43,6 +47,9 @@ class Site:
         self.kit, self.state, self.nodes, self.lost = kit, kit.server.context.state, {}, set()
 
     async def call(self, operation, **fields):
+        if operation.kind is Kind.WRITE:
+            fields["write_id"] = WriteId(writer=uuid.uuid4().hex, number=1)
+            await self.kit.call(operation, operation.request(**fields))
         return await self.kit.call(operation, operation.request(**fields))
 
     async def as_node(self, node_id, operation, **fields):
@@ -285,6 +292,52 @@ async def test_a_schedule_begins_backups_and_their_password_outlives_the_volume(
     await site.call(api.VOLUME_DELETE, id="pg", force=True)
     assert (await site.call(api.BACKUP_PASSWORD, name="pg")).repositories == (grant.access,)
     assert grant.access.password.encode() not in b"".join(site.state.snapshot().pieces())
+    await site.call(api.TARGET_DELETE, name="offsite")
+
+
+async def test_snapshots_that_have_vanished_from_the_target_are_reported(site):
+    await site.volume(backup=NIGHTLY)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.perform()
+    await site.call(api.TARGET_PUT, target=BackupTarget(name="offsite", repository="/elsewhere"))
+    assert "new location" in (await site.call(api.VOLUME_GET, id="pg")).repository.error
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.report(await site.perform(Step.CHECK), snapshots={})
+    await site.perform()
+    assert (await site.call(api.VOLUME_GET, id="pg")).repository.lost_ns == 5
+
+
+async def test_a_restore_with_a_misspelt_field_is_refused(site):
+    await site.volume(backup=NIGHTLY)
+    for key, status in (("SnapshotID", 400), ("Snapshot", 200)):
+        assert (
+            await HttpKit(site.kit).send("PUT", "/v1/volume/host/pg/restore", {key: "0123abcd"})
+        ).status == status
+    assert (await site.call(api.VOLUME_GET, id="pg")).volume.operation.snapshot == "0123abcd"
+
+
+@pytest.mark.parametrize("type", [JobType.BATCH, JobType.SYSBATCH])
+async def test_batch_work_is_awaited_and_not_stopped(site, type):
+    await site.volume(backup=NIGHTLY)
+    await site.kit.run_and_settle(
+        make_job("db", type=type, group={"volumes": using("pg").task_groups[0].volumes})
+    )
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    assert await site.perform(Step.WAIT) and await site.perform(Step.STOP) and site.places() == ["a"]
+
+
+async def test_the_launches_of_a_periodic_job_share_one_volume(site):
+    await site.volume()
+    job = make_job("db", type=JobType.BATCH, group={"volumes": using("pg").task_groups[0].volumes})
+    await site.kit.run(replace(job, periodic=PeriodicConfig(specs=("* * * * *",))))
+    await asyncio.sleep(61)
+    await site.volume(node="b")
+    await site.lose("a")
+    await asyncio.sleep(61)
+    assert not list(site.state.allocs_by_node(site.nodes["b"].id))
+    await site.call(api.VOLUME_RELEASE, job_id="db", volume="pg")
+    await site.settle()
+    assert list(site.state.allocs_by_node(site.nodes["b"].id))
 
 
 @pytest.mark.parametrize("name", ["PATH", "RESTIC_PASSWORD_COMMAND", "AWS_SHARED_CREDENTIALS_FILE"])
