@@ -108,15 +108,15 @@ def test_an_image_is_built_when_it_is_missing_or_the_policy_says_so(site):
 @compared
 def test_a_rebuilt_migration_runs_again_before_a_server_without_root(site):
     more = """    command: sh -c 'echo -n $$WORD >>/d/index.html'
-    volumes: ["d:/d"]
+    volumes: ["site:/d"]
   web:
     image: $BUSYBOX
     init: true
     user: "999"
     command: httpd -fp 80 -h /d
-    volumes: ["d:/d"]
+    volumes: ["site:/d"]
     depends_on: {a: {condition: service_completed_successfully}}
-volumes: {d: }
+volumes: {site: }
 --- """
     for word, page in ("1", "1"), ("2", "12"):
         site.up("m", BUILT.replace("--- ", more), WORD=word, POLICY="build")
@@ -189,3 +189,11 @@ def test_a_project_is_adopted_written_to_and_taken_back(compose, encamp, tmp_pat
     assert Path(file).with_name("data").joinpath("log").read_text() == "ab"
     shell(textwrap.dedent(said.partition("engine's machine:")[2]))
     has(compose, "abc")
+    run("volume", "create", encamp.agent.job('name = "copy"', "copy.hcl"))
+    words = "volume", "import", "-docker-volume", "shop_named", "copy"
+    assert "is in use" in run(*words, check=False).stderr
+    compose.down("shop")
+    run(*words)
+    assert (
+        Path(encamp.agent.json("volume", "status", "-json", "copy")["HostPath"], "log").read_text() == "abc"
+    )

@@ -9,7 +9,13 @@ pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.mark.parametrize(
-    "name", [*(f"{name}_light" for name in LIGHT if name != "data_on_the_move"), "mass_loss", "late_returns"]
+    "name",
+    [
+        *(f"{name}_light" for name in LIGHT if name != "data_on_the_move"),
+        "mass_loss",
+        "late_returns",
+        "moving_volumes",
+    ],
 )
 def test_a_cluster_survives(name):
     check(0, name)
