@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from dataclasses import dataclass, field
+from graphlib import CycleError, TopologicalSorter
 
 from daemon.compose.forms import is_remote
 from daemon.compose.service import Service
@@ -52,8 +53,22 @@ def registry_of(image: str) -> str:
     return host if slash and (re.search("[.:]", host) or host == "localhost") else ""
 
 
-def build_of(service: Service) -> Build:
-    """Adds errors to the service's diagnostics."""
+def builds_of(services: list[Service]) -> list[Build]:
+    """Dependencies come first, because a Dockerfile may be based on their images. Adds to the diagnostics."""
+    named = {each.name: each for each in services}
+    try:
+        order = list(
+            TopologicalSorter({each.name: each.get("depends_on", {}) for each in services}).static_order()
+        )
+    except CycleError:
+        # the validation of the job reports the cycle
+        order = list(named)
+    return [
+        _build_of(named[name]) for name in order if name in named and named[name].get("build") is not None
+    ]
+
+
+def _build_of(service: Service) -> Build:
     given, project, policy = service.get("build"), service.project, service.get("pull_policy", "")
     context, words, environment = given.get("context", project.folder), [f"--tag={image_of(service)}"], {}
     if "dockerfile_inline" in given:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from daemon.compose import deploy, differences, forms, traefik
-from daemon.compose.build import build_of, image_of, registry_of
+from daemon.compose.build import builds_of, image_of, registry_of
 from daemon.compose.edition import IMAGE_REVISION, META, SINCE, Edition
 from daemon.compose.folders import data_folders
 from daemon.compose.keys import REFUSED
@@ -22,6 +22,7 @@ from daemon.jobspec.diagnostics import Diagnostic, nearest
 from daemon.model.base import NS_PER_S
 from daemon.model.job import KILL_TIMEOUT_MAX_S
 from daemon.model.levels import ATTRIBUTE
+from daemon.model.volume import anonymous_name
 from plugins.durations import format_duration
 
 _CONDITIONS = {
@@ -69,7 +70,8 @@ def convert(
         needs.folders = (
             {} if needs.directory else data_folders(project, services, edition.volumes, adopts=adopts)
         )
-        needs.builds = [build_of(each) for each in services if each.get("build") is not None]
+        needs.builds = builds_of(services)
+        _check_regrouped(services, edition)
     found += differences.of_project(project, edition.number, spread=spread)
     if edition.is_first and edition.number > 1:
         differences.on_arrival(
@@ -187,6 +189,21 @@ def _check_guest(service: Service, services: list[Service]) -> None:
     for key in ("ports", "networks", "hostname", "dns", "dns_search", "dns_opt", "deploy.update_config"):
         if service.get(key):
             service.error(key, f"{key} belongs to the owner of the network", f'move it to "{service.group}"')
+
+
+def _check_regrouped(services: list[Service], edition: Edition) -> None:
+    """Anonymous volumes belong to a group, which a service leaves when its `network_mode` changes."""
+    groups = edition.job.task_groups if edition.job is not None else ()
+    before = {task.name: group.name for group in groups for task in group.tasks}
+    for each in services:
+        old = before.get(each.name, each.group)
+        if old != each.group and (volume := anonymous_name(each.project.name, old)) in edition.volumes:
+            each.warn(
+                "network_mode",
+                f'"{each.name}" moves to the group "{each.group}", without its anonymous volumes and those of its '
+                f"image",
+                f'their data stays in the volume "{volume}", and returns if you undo this change',
+            )
 
 
 def _check(service: Service) -> None:

@@ -118,7 +118,9 @@ class Storage:
                 ("mount", entry, {"type": kind, "target": target, "tmpfs_options": mount.get("tmpfs")})
             )
         elif kind == "volume" and not source:
-            self.blocks.append(("mount", entry, {"type": kind, "target": target}))
+            stays_empty = service.edition > 1 and mount.get("volume", {}).get("nocopy")
+            options = {"no_copy": True} if stays_empty else None
+            self.blocks.append(("mount", entry, {"type": kind, "target": target, "volume_options": options}))
         elif kind == "volume":
             self._volume(entry, mount)
         elif kind != "bind" or source.startswith("~") or not source:
@@ -192,15 +194,16 @@ class Storage:
     def _volume(self, entry: Value, mount: dict[str, Any]) -> None:
         label, options = mount["source"], mount.get("volume", {})
         declared = self._declared("volumes", entry, label)
-        if (
-            declared.get("driver", "local") != "local"
-            or declared.get("driver_opts")
-            or options.get("subpath")
-        ):
-            advice = (
-                "create it with `encamp volume create` or `register`, and declare it with `external: true`"
+        if options.get("subpath"):
+            forms.refuse(
+                entry, "subpath is not supported", "mount the whole volume, or use one volume for each folder"
             )
-            forms.refuse(entry, f'the volume "{label}" has a driver, driver_opts or a subpath', advice)
+        if declared.get("driver", "local") != "local" or declared.get("driver_opts"):
+            advice = (
+                "mount its folder by an absolute path; or create it with `encamp volume create` or `register`, "
+                "and declare it with only `external: true`"
+            )
+            forms.refuse(entry, f'the volume "{label}" has a driver or driver_opts', advice)
         is_own = not declared.get("external")
         name, source = (
             self._own_name(declared) or (f"{self.service.project.name}{dash}{label}" if is_own else label)

@@ -67,3 +67,23 @@ def test_apply_reads_the_overrides_that_compose_reads(tmp_path, more, edition):
     assert len(result.job.task_groups) == edition and ("is not read" in render(result.warnings)) == (
         edition == 1
     )
+
+
+@pytest.mark.parametrize("existing", [[], ["p.a.anonymous"]])
+def test_a_service_that_changes_its_group_is_told_where_its_data_stays(tmp_path, existing):
+    text = "name: p\nservices: {vpn: {image: v}, a: {image: a%s}}\n"
+    deployed = Deployed(read(tmp_path, text % "").job, 4, volumes=frozenset(existing))
+    result = read(tmp_path, text % ", network_mode: 'service:vpn'", lambda *_: deployed)
+    assert ("p.a.anonymous" in render(result.warnings)) == bool(existing)
+
+
+def test_an_anonymous_volume_with_nocopy_stays_empty(tmp_path):
+    job = read(tmp_path, project("[{type: volume, target: /a, volume: {nocopy: true}}]")).job
+    assert "'no_copy': True" in str(job.task_groups[0].tasks[0].config["mount"])
+
+
+def test_the_image_of_a_dependency_is_built_first(tmp_path):
+    text = (
+        "name: p\nservices: {a: {build: ., depends_on: [b]}, b: {image: b, depends_on: [c]}, c: {build: .}}\n"
+    )
+    assert [each.image for each in read(tmp_path, text).needs.builds] == ["p-c", "p-a"]

@@ -121,9 +121,7 @@ def test_sources_of_mounts_are_held(play: Play, client: Any, tmp_path: Path) -> 
         [source] = [mount["Source"] for mount in mounts if mount["Destination"] == "/x"]
         assert source.startswith(f"{tmp_path}/data/binds/")
         await bench.driver.destroy(task.id)
-        with pytest.raises(
-            DriverError, match=r"volumes \{ enabled = true \} in the agent's plugin \"podman\""
-        ):
+        with pytest.raises(DriverError, match=r"allowed_paths = .* in the agent's plugin \"podman\""):
             await bench.driver.start(bench.task(shell("true", volumes=["/etc:/x"])))
 
     play(story)
@@ -259,7 +257,7 @@ def test_facts_and_errors_are_about_podman(play: Play, podman_engine: Podman) ->
 
         # podman runs several helpers for its facts, which can outlast a fingerprint on a busy machine
         found = await eventually(answered, "an answer in time", 120)
-        assert all(key.startswith("driver.podman") for key in found.attributes)
+        assert all(key.removeprefix("unique.").startswith("driver.podman") for key in found.attributes)
         assert found.attributes["driver.podman.version"].count(".") == 2
         assert found.attributes["driver.podman.rootless"] == "false"
         with pytest.raises(

@@ -148,3 +148,15 @@ def test_volumes_of_other_namespaces_and_names_are_not_seen() -> None:
     numbered = seen(w, keeper(w, "two", per_alloc=True))
     assert [row.id for row in numbered.volumes] == [uid(2, 7)]
     assert replace(numbered, volumes=()).claims == ()
+
+
+def test_an_upgrade_binds_the_jobs_that_were_placed_before_it() -> None:
+    w = World()
+    w.apply(c.FeatureLevelSet(time_ns=1, level=3))
+    other, on = w.node(1), w.node(2)
+    put(w, volume(other, 0), volume(on, 1))
+    job = keeper(w, "one")
+    w.apply(plan(job, blocks=(block([1], [on], job),)))
+    assert not w.state.volumes.bindings("default", "one")
+    w.apply(c.FeatureLevelSet(time_ns=1, level=4))
+    assert [each.node_id for each in w.state.volumes.bindings("default", "one")] == [on.id]
