@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from daemon.agent.advertise import advertised
+from daemon.agent.diagnosis import NodeDiagnosis, ServerDiagnosis
 from daemon.agent.endpoints import AgentEndpoints, NodeMonitor
 from daemon.agent.http_listener import HttpListener
 from daemon.agent.keys import AgentKeys, enroller, load_keys, wrapping_keys
@@ -106,7 +107,13 @@ class Agent:
         self._sockets: RaftSockets | None = None
         self.address = ""
         self._http = HttpListener(config)
-        self._telemetry = Telemetry(config, notifier or Notifier({}), lambda: (self._server, self._node))
+        self._diagnosis = NodeDiagnosis(data_dir, self._http)
+        self._telemetry = Telemetry(
+            config,
+            notifier or Notifier({}),
+            lambda: (self._server, self._node),
+            self._http.certificate_expires_ns,
+        )
 
     # ---- start ----
 
@@ -128,16 +135,18 @@ class Agent:
             await self._start_server()
         else:
             await self._connect()
+        port = self._client if self._client is not None else LocalServer(self._dispatcher)
         if self.config.client.enabled:
             node = node_config(self.config, self.data_dir)
             private_directory(node.state_path)
-            port = self._client if self._client is not None else LocalServer(self._dispatcher)
             async with starting(port, load_identity(node.state_path)):
                 await self._start_node(node, port)
         else:
             await asyncio.to_thread(driverconfig.prepare)
         await self._listen()
         self._http.open(self._dispatcher, self.data_dir)
+        if self.config.tls.auto:
+            self._http.renew_from(port, self._node.node_id if self._node else "", self.data_dir)
         self._telemetry.up()
         roles = [name for name, on in (("server", self._server), ("node", self._node)) if on]
         log.info("agent %s is up: %s, %s", self.config.name, " and ".join(roles), self.address)
@@ -165,6 +174,7 @@ class Agent:
         ports = dataclasses.replace(ports, wrapping_keys=wrapping_keys(self._keys, self.data_dir))
         self._server = Server(config, ports)
         await self._server.start(self._dispatcher, on_fatal=self._die)
+        self._dispatcher.add(ServerDiagnosis(self._diagnosis, self._server))
         self._server.connections.use(self._peer_of)
         if self._keys.cluster is not None:
             self._server.keyring.use(self._keys.cluster, self._review)
@@ -227,7 +237,12 @@ class Agent:
                 serve_api=self._http.channel.add if self.config.http.enabled else None,
             )
             await self._node.start()
-        endpoints = self._node.endpoints, self._node.volume_endpoints, NodeMonitor(self._monitor)
+        endpoints = (
+            self._node.endpoints,
+            self._node.volume_endpoints,
+            NodeMonitor(self._monitor),
+            self._diagnosis,
+        )
         if self._server is not None:
             self._server.to_node.use_local(self._node.node_id, *endpoints)
         else:

@@ -13,23 +13,31 @@ import logging
 import socket
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
+from daemon.agent.advertise import advertised
 from daemon.agent.http_channel import Channel
 from daemon.agent.http_setup import HttpSetup
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.aio.activation import Activation
 from daemon.aio.scope import Scope
 from daemon.api.access import Role
-from daemon.config.http import sent_headers
+from daemon.config.http import sent_headers, server_context
+from daemon.config.keys import reachable, split
 from daemon.config.settings import AgentConfig, TlsSettings
 from daemon.model.addresses import host_port
-from daemon.model.errors import Unavailable
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput, Unavailable
+from daemon.node.ports import ServerPort
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
 from plugins.python_command import python_command
+
+if TYPE_CHECKING:
+    from daemon.agent.certificate import Renewal
 
 log = logging.getLogger("encamp.http")
 
@@ -55,6 +63,36 @@ class HttpListener:
         self._addresses: list[str] = []
         self.channel = Channel(self._activation.wake)
         self._tls = config.tls
+        #: the certificate as it was loaded last; its file may have been replaced since.
+        self._pem = b""
+        self._plain: list[int] = []
+        self._listen_problem = ""
+        self.renewal: Renewal | None = None
+
+    @property
+    def problem(self) -> str:
+        """Why the API has no listener, or no current certificate."""
+        return self._listen_problem or (self.renewal.problem if self.renewal is not None else "")
+
+    def certificate_expires_ns(self) -> int:
+        """0: there is no certificate."""
+        if self._pem:
+            from cryptography import x509
+
+            with suppress(ValueError):
+                return (
+                    int(x509.load_pem_x509_certificate(self._pem).not_valid_after_utc.timestamp()) * NS_PER_S
+                )
+        return 0
+
+    def _is_plain(self, address: str) -> bool:
+        """No local program has the cluster's CA, and loopback needs no encryption."""
+        tls = self._tls
+        return tls.auto and not tls.verify_https_client and address == _LOOPBACK != self._config.http_address
+
+    def _url(self, address: str, port: int) -> str:
+        scheme = "https" if self._tls.http and not self._is_plain(address) else "http"
+        return f"{scheme}://{host_port(address, port)}"
 
     def page_url(self) -> str:
         """Where the web page is served; "" if it is not."""
@@ -62,8 +100,7 @@ class HttpListener:
 
     def urls(self) -> tuple[str, ...]:
         """Where the API is served: at its address, and perhaps on loopback."""
-        scheme = "https" if self._tls.http else "http"
-        return tuple(f"{scheme}://{host_port(address, self.port)}" for address in self._addresses)
+        return tuple(self._url(address, self.port) for address in self._addresses)
 
     def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
         """Listen for HTTP requests.
@@ -73,7 +110,8 @@ class HttpListener:
         self._dispatcher = dispatcher
         self._rpc_path = socket_path(data_dir, WellKnownName(Path()).path, "http.sock")
         http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
-        address, scheme = self._config.http_address, "https" if self._tls.http else "http"
+        address = self._config.http_address
+        self._load(self._tls)
         wanted = (
             [address, _LOOPBACK] if http.loopback and address not in (_LOOPBACK, "0.0.0.0") else [address]
         )
@@ -81,10 +119,12 @@ class HttpListener:
             try:
                 self.port = self._listen(each, self.port or port)
                 self._addresses.append(each)
-                log.info("HTTP API listening on %s://%s:%d", scheme, each, self.port)
+                log.info("HTTP API listening on %s", self._url(each, self.port))
             except OSError as error:
                 why = f"{each}:{port}: {error.strerror}"
                 log.info("cannot serve HTTP: %s; another agent may use it: set ports.http", why)
+                if each == http.address:
+                    self._listen_problem = f"cannot listen on {why}"
         if metrics.prometheus_metrics:
             shared = not {metrics.address, "0.0.0.0"}.isdisjoint(self._addresses)
             try:
@@ -95,20 +135,44 @@ class HttpListener:
                     "whose HTTP port is 4646 too) may use it: set telemetry.address or ports.http in the agent's "
                     "configuration"
                 ) from error
-            log.info("metrics are served at %s://%s:%d/v1/metrics", scheme, metrics.address, at)
+            log.info("metrics are served at %s/v1/metrics", self._url(metrics.address, at))
         self._scope.spawn(self._activation.run(self._run, ended=self.channel.disconnect), "process")
 
     def _listen(self, address: str, port: int) -> int:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         listening = socket.create_server((address, port), family=family, backlog=4096)
         listening.setblocking(False)
+        if self._is_plain(address):
+            self._plain.append(listening.fileno())
         return self._activation.add(listening)
 
     def use_tls(self, tls: TlsSettings) -> None:
         """Read the certificates again; connections that are open stay as they are."""
-        if tls.http or self._tls.http:
-            self._tls = tls
-            self.channel.use_tls(tls)
+        if (tls.http or self._tls.http) and not (tls.auto or self._tls.auto):
+            self._load(tls)
+
+    def _load(self, tls: TlsSettings) -> None:
+        self._tls = tls
+        self.channel.use_tls(tls)
+        with suppress(OSError):
+            self._pem = Path(tls.cert_file).read_bytes() if tls.http and tls.cert_file else b""
+
+    def renew_from(self, server: ServerPort, node_id: str, data_dir: Path) -> None:
+        """Serve the certificate that the cluster issues; until it has come, that of the last run."""
+        from daemon.agent.certificate import Renewal
+
+        config, path = self._config, data_dir / "https.pem"
+        tls = msgspec.structs.replace(self._tls, cert_file=str(path), key_file=str(path))
+        with suppress(ValueError):
+            server_context(tls)
+            self._load(tls)
+        names = [config.name, *config.http.hosts, config.http_address, "localhost", _LOOPBACK]
+        with suppress(InvalidInput):
+            names.append(split(advertised(config, "http", self.port))[0])
+        self.renewal = Renewal(
+            server, node_id, tuple(filter(reachable, names)), tls.auto_ttl_s, path, lambda: self._load(tls)
+        )
+        self._scope.keep("certificate renewal", self.renewal.run)
 
     async def _rpc_socket(self) -> str:
         """Path of the socket for the process, which is bound on first use. Raises: Unavailable."""
@@ -125,6 +189,7 @@ class HttpListener:
             setup = HttpSetup(
                 agent=agent,
                 sockets=numbers,
+                plain=tuple(self._plain),
                 channel=channel.fileno(),
                 address=config.http_address,
                 networks=config.http.networks,

@@ -20,6 +20,8 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     agent: str
     #: file descriptors of the sockets that listen.
     sockets: tuple[int, ...]
+    #: those of them that never use TLS.
+    plain: tuple[int, ...] = ()
     #: file descriptor of the socket over which the agent sends orders.
     channel: int = -1
     #: IP address of the API; a socket at another address is for metrics only.

@@ -71,9 +71,11 @@ def load_keys(config: AgentConfig, data_dir: Path) -> AgentKeys:
         raise InvalidInput(
             f"key_file {path} holds the cluster key, which is for servers only: use node.key here"
         )
-    if not keys.server or not keys.join:
+    # a join token has enrolled the own key of a node without a join key
+    if not keys.server or not (keys.join or (data_dir / OWN_KEY).exists()):
         raise InvalidInput(
-            f"key_file {path} lacks the server key or the join key, which a node needs: use node.key"
+            f"key_file {path} lacks the server key or the join key, which a node needs: use node.key, or run "
+            f"`encamp cluster join` with a new token"
         )
     return AgentKeys(
         credentials=_own(data_dir / OWN_KEY, keys),

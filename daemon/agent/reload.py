@@ -13,7 +13,7 @@ import msgspec
 from daemon.agent.keys import AgentKeys
 from daemon.config.settings import AgentConfig
 
-#: settings that take effect with a reload, besides those of `tls`.
+#: settings that take effect with a reload, besides those of a `tls` block without `auto`.
 RELOADED = frozenset(
     {"log.level", "key_file", "server.retry_join", "server.retry_join_wan", "client.servers", "warnings"}
 )
@@ -22,10 +22,13 @@ RELOADED = frozenset(
 def pending(old: AgentConfig, new: AgentConfig) -> list[str]:
     """The settings that differ and take effect only after a restart. Pure."""
     before, after = _flat(old), _flat(new)
+    is_auto = old.tls.auto or new.tls.auto
     return sorted(
         name
         for name in before.keys() | after.keys()
-        if before.get(name) != after.get(name) and name not in RELOADED and not name.startswith("tls.")
+        if before.get(name) != after.get(name)
+        and name not in RELOADED
+        and (is_auto or not name.startswith("tls."))
     )
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 import encamp
+from daemon.config.generated import inherited, not_inherited
 from daemon.config.settings import AgentConfig
 from daemon.node.config import NodeConfig
 
@@ -29,6 +30,8 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
         acl=config.acl,
         is_http_open=config.http.access == "open",
         audit=replace(config.audit, path=config.audit.path or str(data_dir / "audit/audit.log")),
+        inherited=inherited(config),
+        not_inherited=not_inherited(config),
         public_kv_prefixes=config.consul.public_kv_prefixes,
         vaults=config.vaults,
     )

@@ -17,11 +17,14 @@ from daemon.api.consul import *
 from daemon.api.csi import *
 from daemon.api.deployments import *
 from daemon.api.devices import *
+from daemon.api.diagnosis import *
 from daemon.api.disks import *
 from daemon.api.events import *
 from daemon.api.gossip import *
+from daemon.api.https import *
 from daemon.api.job_list import *
 from daemon.api.jobs import *
+from daemon.api.joining import *
 from daemon.api.keys import *
 from daemon.api.login import *
 from daemon.api.namespaces import *

@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from daemon.cli.console import Console
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import Settings
-from daemon.rpc.address import is_http
+from daemon.rpc.address import is_http, split_addresses
 
 
 def _blocking(address: str, key_file: str) -> ConnectionPort:
@@ -25,11 +26,20 @@ connect: Callable[[str, str], ConnectionPort] = _blocking
 
 def open_to(address: str, settings: Settings) -> ConnectionPort:
     """A connection by RPC, or over HTTP for such an address. Raises: Unavailable, PermissionDenied, InvalidInput."""
+    addresses = split_addresses(address)
+    if len(addresses) == 1 and not (settings.has_context_address and "tls-server-name" in settings.tls):
+        return _open_one(settings, addresses[0])
+    from daemon.cli.failover import FailoverConnection
+
+    return FailoverConnection(addresses, settings, partial(_open_one, settings))
+
+
+def _open_one(settings: Settings, address: str, timeout_s: float = 0.0) -> ConnectionPort:
     if not is_http(address):
         return connect(address, settings.key_file)
     from daemon.rpc.over_http import HttpConnection
 
-    return HttpConnection(address, settings.token, settings.tls)
+    return HttpConnection(address, settings.token, settings.tls, timeout_s)
 
 
 @contextmanager

@@ -6,6 +6,7 @@ Theory: the file holds tokens, so only its owner may read it. A change replaces 
 from __future__ import annotations
 
 import fcntl
+import itertools
 import os
 import re
 from collections.abc import Iterator
@@ -14,10 +15,13 @@ from contextlib import contextmanager
 import msgspec
 
 from daemon.model.errors import InvalidInput, NotFound
+from daemon.rpc.address import split_addresses
 
 #: the name that selects no context, although one is current.
 NONE = "none"
 BYTES_MAX = 1 << 20
+#: the prefix of an invitation's text.
+INVITATION = "encamp-invite-"
 
 
 class Context(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
@@ -29,6 +33,23 @@ class Context(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     region: str = ""
     namespace: str = ""
     tls: dict[str, str] = {}
+    #: what commands have learned: the address that has worked last, then those of the other servers.
+    servers: list[str] = []
+
+    @property
+    def addresses(self) -> list[str]:
+        """In the order in which they are tried."""
+        return list(dict.fromkeys([*self.servers, *split_addresses(self.address)]))
+
+
+class Invitation(msgspec.Struct, frozen=True, array_like=True):
+    """A context for another machine. `ca`: in PEM; "": the CAs of that machine."""
+
+    urls: tuple[str, ...]
+    token: str
+    ca: str = ""
+    server_name: str = ""
+    namespace: str = ""
 
 
 class Contexts(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
@@ -92,3 +113,30 @@ def editing(path: str) -> Iterator[Contexts]:
         replace_private_file(Path(path), data, sync=True)
     finally:
         os.close(lock)
+
+
+def check_urls(urls: tuple[str, ...]) -> None:
+    """Raises: InvalidInput."""
+    if not urls or not all(
+        re.fullmatch(r"https://[\w.:\[\]-]+(/[\w./-]*)?", each, re.ASCII) for each in urls
+    ):
+        raise InvalidInput("the addresses of an invitation must have the form https://HOST:PORT")
+
+
+def add(path: str, name: str, invitation: Invitation, *, replace: bool = False) -> str:
+    """Save a context. Returns its name, which gets a number if a context with another token has it."""
+    check_urls(invitation.urls)
+    context = Context(",".join(invitation.urls), token=invitation.token, namespace=invitation.namespace)
+    with editing(path) as found:
+        names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+        chosen = next(
+            each for each in names if replace or found.contexts.get(each, context).token == context.token
+        )
+        if invitation.server_name:
+            context.tls["tls-server-name"] = invitation.server_name
+        if invitation.ca:
+            context.tls["ca-cert"] = os.path.abspath(os.path.join(os.path.dirname(path), f"{chosen}.ca.pem"))
+            with open(context.tls["ca-cert"], "w") as file:
+                file.write(invitation.ca)
+        found.contexts[chosen] = context
+    return chosen

@@ -133,7 +133,12 @@ def _global_params() -> list[click.Parameter]:
         make(
             "context", "Saved connection settings to use (ENCAMP_CONTEXT).", keep("context"), metavar="NAME"
         ),
-        make("address", "Address of the agent (ENCAMP_ADDR).", keep("address"), metavar="ADDR"),
+        make(
+            "address",
+            "Address of the agent, or several with commas (ENCAMP_ADDR).",
+            keep("address"),
+            metavar="ADDR",
+        ),
         make(
             "key-file",
             "Key file, for agents on other machines (ENCAMP_KEY_FILE).",

@@ -35,6 +35,13 @@ def plain_commands(group: str, noun: str, plural: str, help_: str) -> tuple[Entr
 
 TABLE: tuple[Entry, ...] = (
     Entry("agent", "agent:agent", "Run the agent as a server, a node, or both."),
+    Entry("cluster", "", "Set up a cluster, add machines and users, and check its health."),
+    Entry("cluster init", "cluster_setup:init", "Make this machine the first server of a secure cluster."),
+    Entry("cluster join", "cluster_setup:join", "Add this machine to a cluster, with a join token."),
+    Entry("cluster token", "cluster_access:token", "Create, list or revoke join tokens."),
+    Entry("cluster invite", "cluster_access:invite", "Give a user access over HTTPS."),
+    Entry("cluster ca", "cluster_access:ca", "Print the CA certificate of the cluster's HTTPS."),
+    Entry("cluster status", "cluster_status:status", "Check the health of the cluster, and say what to do."),
     Entry("config", "", "Check the configuration of agents."),
     Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
     Entry("apply", "apply:apply", "Make the cluster match a folder, or follow a git repository."),
@@ -187,6 +194,7 @@ TABLE: tuple[Entry, ...] = (
     ),
     Entry("context", "", "Save the settings for connecting to a cluster under a name."),
     Entry("context set", "context:set_", "Create or update a context."),
+    Entry("context import", "context:import_", "Create a context from an invitation."),
     Entry("context use", "context:use", "Make a context the current one."),
     Entry("context list", "context:list_", "List the contexts."),
     Entry("context delete", "context:delete", "Delete a context."),

@@ -17,7 +17,7 @@ from daemon.cli.settings import Settings
 from daemon.cli.text import Block
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.rpc.address import Address
+from daemon.rpc.address import Address, split_addresses
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -86,6 +86,23 @@ class Session:
         """The namespace for single objects; "" is the default namespace."""
         return "" if self.settings.namespace == "*" else self.settings.namespace
 
+    @property
+    def address(self) -> str:
+        """The address of the settings or, if that is a list, the one in use."""
+        given = self.settings.address
+        return str(self._connection.address) if "," in given else given
+
+    def own_node_id(self) -> str:
+        """The node of the agent that is asked; "" if it has none. Raises: InvalidInput."""
+        from daemon.api.agent import AGENT_SELF
+
+        if len(split_addresses(self.settings.address)) > 1:
+            raise InvalidInput(
+                "this command is about the node of one agent, but may be sent to any of several servers; name "
+                "the node, or use `-context none` on its machine"
+            )
+        return self.call(AGENT_SELF).node_id
+
     def call(self, method: Operation[Q, A], *, timeout_s: float = CALL_S, **fields: Any) -> A:
         """Call a method; adds region and namespace. While the server is busy, it retries for BUSY_S at most.
 
@@ -104,7 +121,7 @@ class Session:
             except NotFound as error:
                 if error.message.startswith(UNKNOWN_METHOD):
                     raise Unavailable(
-                        f"a server does not support this command yet; {self._upgrade_advice()}"
+                        f"a server does not support this command yet; {self._upgrade_advice()}", too_old=True
                     ) from None
                 raise
             except InvalidInput as error:

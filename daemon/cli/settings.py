@@ -55,6 +55,8 @@ class Settings:
         self.tls: dict[str, str] = {}
         #: the name of the context; "none" or "": there is none.
         self.context = ""
+        #: the address is that of the context.
+        self.has_context_address = False
         #: for `region` and `namespace`, unless a flag has set them: the variable or the context that has.
         self.origins: dict[str, str] = {}
 
@@ -72,6 +74,8 @@ class Settings:
         self.context = self.context or found.current
         if self.context:
             context = found.get(self.context)
+            if not self.address:
+                self.address, self.has_context_address = ",".join(context.addresses), True
             for field in CONTEXT_FIELDS:
                 if field in _PLACES and not getattr(self, field) and getattr(context, field):
                     self.origins[field] = f'the context "{self.context}"'

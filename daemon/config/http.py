@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from daemon.config.settings import AgentConfig, HttpSettings, TlsSettings
+from daemon.config.settings import CERTIFICATE_TTL_MAX_S, AgentConfig, HttpSettings, TlsSettings
 from daemon.jobspec.schema.blocks import Key, block
 from daemon.model.addresses import is_loopback, parse_ip
 
@@ -29,7 +29,8 @@ HTTP = block("http", "The HTTP API.",
     Key("networks",
         'The networks whose requests are answered, such as `["10.0.0.0/8"]`. Required for an address other than '
         "loopback."),
-    Key("hosts", "The host names under which requests without TLS or an ACL token are answered."),
+    Key("hosts", "The host names under which requests without TLS or an ACL token are answered. With `tls.auto`, "
+        "a server's certificate has them."),
     Key("origins", 'The web pages that may use the API from a browser, such as `["https://dashboard.example.com"]`.'),
     Key("behind_tls_proxy",
         "Accept ACL tokens from other machines without TLS, because a proxy in front of the agent provides it."),
@@ -40,10 +41,15 @@ UI = block("ui", "The web page, which is served with the HTTP API.",
     struct=HttpSettings,
 )
 TLS = block("tls", "TLS for the HTTP API. RPC is encrypted with the keys of `key_file`.",
-    Key("http", "Serve HTTPS instead of HTTP."),
+    Key("http", "Serve HTTPS instead of HTTP.", default="that of `auto`"),
+    Key("auto",
+        "Get the certificate from the cluster's own CA, and renew it. The additional listener of `http.loopback` then "
+        "serves plain HTTP."),
+    Key("auto_ttl", "The lifetime of such a certificate, which is renewed after a third of it."),
     Key("rpc", "Only `false`: set `key_file` at the top level instead."),
-    Key("cert_file", "The agent's certificate in PEM, followed by any intermediate ones.", default="required"),
-    Key("key_file", "Its private key in PEM, without a password.", default="required"),
+    Key("cert_file", "The agent's certificate in PEM, followed by any intermediate ones.",
+        default="required without `auto`"),
+    Key("key_file", "Its private key in PEM, without a password.", default="required without `auto`"),
     Key("ca_file", "The CA certificates that client certificates are verified with."),
     Key("verify_https_client", "Require a client certificate that a CA in `ca_file` has signed."),
     Key("tls_min_version", "`tls12` or `tls13`."),
@@ -123,9 +129,23 @@ def check_http(config: AgentConfig, need: Callable[..., None]) -> None:
         message,
         "remove this line, and set key_file at the top level to their path",
     )
-    if config.tls.http:
+    _check_tls(config.tls, need)
+
+
+def _check_tls(tls: TlsSettings, need: Callable[..., None]) -> None:
+    is_contradicted = tls.auto and bool(tls.cert_file or tls.key_file or not tls.http)
+    need(
+        not is_contradicted,
+        "tls.auto",
+        "tls.auto excludes cert_file, key_file and http = false",
+        "remove one of them",
+    )
+    need(
+        3 <= tls.auto_ttl_s <= CERTIFICATE_TTL_MAX_S, "tls.auto_ttl", "auto_ttl must be between 3s and 8760h"
+    )
+    if tls.http and not is_contradicted:
         try:
-            server_context(config.tls)
+            server_context(tls)
         except ValueError as error:
             need(False, "tls", str(error))
 
@@ -179,9 +199,9 @@ def server_context(tls: TlsSettings) -> ssl.SSLContext:
         raise ValueError(
             f"the cipher suite {min(unknown)} is not supported; use some of {', '.join(_SUITES)}"
         )
-    if not (tls.cert_file and tls.key_file):
+    if not (tls.auto or (tls.cert_file and tls.key_file)):
         raise ValueError(
-            "tls.http needs cert_file and key_file; `encamp tls cert create -server` creates them"
+            "tls.http needs cert_file and key_file; `encamp tls cert create -server` creates them, or set auto = true"
         )
     if tls.verify_https_client and not tls.ca_file:
         raise ValueError(
@@ -193,7 +213,8 @@ def server_context(tls: TlsSettings) -> ssl.SSLContext:
     files = "cert_file and key_file must be a certificate and its unencrypted key in PEM"
     try:
         # without a password, OpenSSL would ask for one on the terminal
-        context.load_cert_chain(tls.cert_file, tls.key_file, password="")
+        if tls.cert_file:
+            context.load_cert_chain(tls.cert_file, tls.key_file, password="")
         if tls.verify_https_client:
             files = "ca_file must be a file with certificates in PEM"
             context.load_verify_locations(tls.ca_file)

@@ -208,6 +208,7 @@ def _derived_defaults(layers: Layers, *, dev: bool) -> dict[tuple[str, ...], Any
         ("server", "bootstrap_expect"): 0 if layers.get("server", "retry_join") else None,
         ("server", "jobs_read_all_variables"): is_open,
         ("http", "access"): "open" if is_open else None,
+        ("tls", "http"): layers.get("tls", "auto"),
         ("consul", "serve"): dev,
     }
 

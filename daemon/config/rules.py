@@ -75,6 +75,11 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     low, high = config.acl.token_min_expiration_ttl_s, config.acl.token_max_expiration_ttl_s
     message = "token_min_expiration_ttl must be positive, and at most token_max_expiration_ttl"
     need(0 < low <= high, "acl", message)
+    need(
+        config.acl.enabled or not config.acl.require_token,
+        "acl.require_token",
+        "require_token needs enabled = true",
+    )
     if config.client.enabled and not config.server.enabled:
         message = "a node needs the addresses of its servers, unless the agent is also a server"
         need(
@@ -335,6 +340,8 @@ def _ineffective(config: AgentConfig, layers: Layers) -> Iterator[str]:
     """Settings that depend on another one. The blocks of a disabled role are fine: machines often share a file."""
     if not config.tls.http and (config.tls.cert_file or config.tls.verify_https_client):
         yield "the tls block has no effect without `http = true`: the API is served in plain HTTP"
+    if layers.get("tls", "auto_ttl") and not config.tls.auto:
+        yield "tls.auto_ttl has no effect without `auto = true`"
     for key in () if config.log.file else LOG.keys:
         is_rotation = key.name.startswith("log_rotate_")
         if is_rotation and key.field and getattr(config.log, key.field) != key.initial:

@@ -13,6 +13,7 @@ from daemon.model.vault import VaultSettings
 
 #: smaller values of min_heartbeat_ttl and heartbeat_grace would take healthy nodes for dead.
 HEARTBEAT_MIN_S = 1.0
+CERTIFICATE_TTL_MAX_S = 365 * 24 * 3600
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,6 +101,7 @@ class AclSettings(Settings, frozen=True, kw_only=True):
     """Access control."""
 
     enabled: bool = False
+    require_token: bool = False
     token_min_expiration_ttl_s: float = 60.0
     token_max_expiration_ttl_s: float = 24 * 3600.0
 
@@ -226,6 +228,8 @@ class TlsSettings(Settings, frozen=True, kw_only=True):
     """TLS for the HTTP API. The files are in PEM."""
 
     http: bool = False
+    auto: bool = False
+    auto_ttl_s: float = 30 * 24 * 3600.0
     rpc: bool = False
     cert_file: str = ""
     key_file: str = ""

@@ -201,6 +201,9 @@ CLIENT = block("client", "The node role, which runs tasks.",
 )
 ACL = block("acl", "Access control with tokens and policies. Only servers use it.",
     Key("enabled", "Give requests with a token exactly the rights of that token. Set it on all servers."),
+    Key("require_token",
+        "Without a token, allow only signing in, the public keys of task identities, and enabled metrics: not the "
+        "leader, the health or the policy `anonymous`."),
     Key("token_min_expiration_ttl", "The shortest lifetime of a token that expires."),
     Key("token_max_expiration_ttl", "The longest lifetime of a token that expires."),
     struct=AclSettings,

@@ -10,6 +10,7 @@ import contextlib
 import gc
 import logging
 import socket
+import ssl
 import sys
 from functools import partial
 
@@ -42,11 +43,19 @@ class Listeners:
         self._limits = Limits(min(CONNECTIONS_MAX, openfiles.raise_own(2 * CONNECTIONS_MAX) * 7 // 8))
         self._connection = partial(Connection, server.config, self._state, self._limits)
         self._on_ports: list[asyncio.Server] = []
+        self._context: ssl.SSLContext | None = None
         self._of_tasks: dict[int, asyncio.Server] = {}
 
     async def listen(self, tls: TlsSettings) -> None:
         """Use these settings for new connections. Raises: ValueError; then nothing has changed."""
+        if tls.auto and not tls.cert_file:
+            return  # clients wait in the backlog until the first certificate has come
         context = server_context(tls) if tls.http else None
+        if tls.auto and self._context is not None:
+            # closing a server would drop the connections that it is accepting
+            self._context.load_cert_chain(tls.cert_file)
+            return
+        self._context = context
         create = partial(
             asyncio.get_running_loop().create_server, self._connection, backlog=_BACKLOG, ssl=context
         )
@@ -55,6 +64,11 @@ class Listeners:
             self._on_ports.pop().close()
         for port in self._ports:
             self._on_ports.append(await create(sock=port.dup(), ssl_handshake_timeout=deadline_s))
+
+    async def serve_plain(self, number: int) -> asyncio.Server:
+        """Serve the socket with this file descriptor without TLS."""
+        create = asyncio.get_running_loop().create_server
+        return await create(self._connection, sock=socket.socket(fileno=number), backlog=_BACKLOG)
 
     async def obey(self, channel: socket.socket) -> None:
         """Carry out the agent's orders until it closes the channel."""
@@ -74,7 +88,7 @@ class Listeners:
             if order.tls is not None:
                 try:
                     await self.listen(order.tls)
-                except ValueError as error:
+                except (ValueError, OSError) as error:
                     log.error("HTTP goes on with the old certificates: %s", error)
             elif files:
                 of_task = partial(self._connection, order.task)
@@ -123,10 +137,14 @@ async def serve(setup: HttpSetup) -> None:
     # a stream is left incomplete on purpose when its source is lost, so that the client notices
     logging.getLogger("uvicorn.error").addFilter(lambda record: "without completing" not in str(record.msg))
     server = _Server(config)
-    listeners = Listeners(server, [socket.socket(fileno=number) for number in setup.sockets])
+    listeners = Listeners(
+        server, [socket.socket(fileno=number) for number in setup.sockets if number not in setup.plain]
+    )
     serving = asyncio.ensure_future(server.serve([]))
     try:
         await listeners.listen(setup.tls)
+        for number in setup.plain:
+            await listeners.serve_plain(number)
         chores = (listeners.obey(socket.socket(fileno=setup.channel)), listeners.sweep())
         done, _ = await asyncio.wait(
             [serving, *map(asyncio.ensure_future, chores)], return_when=asyncio.FIRST_COMPLETED

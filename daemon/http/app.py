@@ -28,6 +28,7 @@ from daemon.http.web_page import is_page, page_response
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
 from daemon.nomad_json.write import to_nomad
 from daemon.rpc.client import Client
+from daemon.rpc.frames import RPC_ROUTE
 
 #: a longer list is written in turns with other requests.
 _LONG = 1000
@@ -143,7 +144,12 @@ class Api:
                     raise HttpError(403, guard.UNKNOWN_HOST) from None
                 raise
         elif exchange.route.operation is None:
-            await exchange.call(STATUS_LEADER, plain)
+            try:
+                await exchange.call(STATUS_LEADER, plain)
+            except PermissionDenied as error:
+                # `encamp login` has no token yet, and each call on that WebSocket is authorized by itself
+                if error.details.get("reason") != "needs_token" or exchange.route.path != RPC_ROUTE:
+                    raise
 
 
 async def translate(exchange: Exchange) -> Any:

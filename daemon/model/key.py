@@ -17,7 +17,7 @@ class EnrolledKey(Wire, frozen=True, kw_only=True):
     """One key. It is enrolled once and revoked once. A revoked key stays in the state, so that it cannot be enrolled
     again."""
 
-    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3, "node_pool": 3}
+    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3, "node_pool": 3, "join_token": 4}
 
     #: the public half: 64 hex digits.
     id: str
@@ -30,6 +30,8 @@ class EnrolledKey(Wire, frozen=True, kw_only=True):
     node_id: str = ""
     #: the only pool in which that node may be, because it has proved the join key of this pool; "": any.
     node_pool: str = ""
+    #: the id of the join token that has enrolled it.
+    join_token: str = ""
     #: name of the node or the person, for people to read.
     name: str = ""
     enrolled_at_ns: int = 0

@@ -79,6 +79,12 @@ def parse_address(text: str) -> Address:
     return Address("tcp", f"{host}:{port}")
 
 
+def split_addresses(text: str) -> list[str]:
+    """The addresses in a list with commas. The path of a socket may contain commas itself."""
+    found = [] if text.startswith(("ipc://", "unix://")) else [each.strip() for each in text.split(",")]
+    return list(filter(None, found)) or [text]
+
+
 def is_http(text: str) -> bool:
     """Whether an address is that of the HTTP API, or of the Task API. Other `unix://` addresses mean `ipc://`."""
     return text.startswith(("http://", "https://")) or (

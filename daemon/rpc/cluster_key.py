@@ -25,6 +25,8 @@ def new_cluster_key() -> bytes:
 class ClusterSecrets(msgspec.Struct, frozen=True, kw_only=True):
     """The keys derived from each cluster key that a server was given. Those of the key in use come first."""
 
+    #: the cluster keys themselves, for servers that join.
+    keys: tuple[bytes, ...]
     #: the server's identity, for connections that it makes and that it accepts.
     credentials: Credentials
     #: AES keys of the gossip.
@@ -49,6 +51,7 @@ def derive(cluster_keys: tuple[bytes, ...]) -> ClusterSecrets:
     accepted = tuple(public_key(secret) for secret in servers)
     operators = [_derived(key, "operator") for key in cluster_keys]
     return ClusterSecrets(
+        keys=cluster_keys,
         credentials=Credentials(secret=servers[0], public=accepted[0], servers=accepted),
         gossip=tuple(_derived(key, "gossip") for key in cluster_keys),
         joins=tuple(_derived(key, "node join") for key in cluster_keys),
@@ -65,7 +68,3 @@ def _derived(key: bytes, label: str) -> bytes:
 def pool_joins(cluster: ClusterSecrets, pool: str) -> tuple[bytes, ...]:
     """The join keys of a node pool. They have the form of any join key, so nodes of every version can use them."""
     return tuple(hmac.digest(key, pool.encode(), "sha256") for key in cluster.pools)
-
-
-def _servers(cluster: ClusterSecrets) -> tuple[bytes, ...]:
-    return tuple(bytes.fromhex(key) for key in cluster.credentials.servers)

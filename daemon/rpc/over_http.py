@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import ssl
@@ -30,12 +31,13 @@ from plugins.tls import client_context
 CONNECT_S = 20.0
 #: as in daemon/http/__main__.py.
 _REQUEST_BYTES_MAX = 8 * 2**20
+_NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
 
 
 class HttpConnection(Calls):
     """A call after the connection was lost connects again. `tls`: the values of the TLS options, by their names."""
 
-    def __init__(self, url: str, token: str, tls: Mapping[str, str]) -> None:
+    def __init__(self, url: str, token: str, tls: Mapping[str, str], connect_s: float = 0.0) -> None:
         """Raises: InvalidInput, Unavailable, PermissionDenied."""
         scheme, _, rest = url.partition("://")
         super().__init__(Address(scheme, rest.rstrip("/")))
@@ -50,6 +52,7 @@ class HttpConnection(Calls):
                 "the token has characters that no token has; check -token, ENCAMP_TOKEN and NOMAD_TOKEN"
             )
         self._token = token
+        self._connect_s = connect_s or CONNECT_S
         self._server_name = tls.get("tls-server-name") or self._uri.host
         self._tls = tls_context(tls) if scheme == "https" else None
         self._is_lost = False
@@ -76,10 +79,16 @@ class HttpConnection(Calls):
                 "-ca-cert, or its host with -tls-server-name"
             ) from None
         except OSError as error:
-            advice = "; it may need a certificate from -client-cert and -client-key" if self._tls else ""
+            advice = "check the address, and whether the agent serves http or https"
+            if (
+                isinstance(error, TimeoutError | ConnectionRefusedError | socket.gaierror)
+                or error.errno in _NO_ROUTE
+            ):
+                advice = "check the address, that the agent runs, and that no firewall closes the port"
+            elif self._tls:
+                advice += "; it may need a certificate from -client-cert and -client-key"
             raise Unavailable(
-                f"no agent answers at {self.address}: {error.strerror or error}; check the address, and whether the "
-                f"agent serves http or https{advice}"
+                f"no agent answers at {self.address}: {error.strerror or error}; {advice}", unconnected=True
             ) from None
         if self._protocol.state is not State.OPEN:
             self._socket.close()
@@ -89,12 +98,18 @@ class HttpConnection(Calls):
     def _open_socket(self) -> socket.socket:
         if self.address.transport == "unix":
             return _open_unix(self.address.target)
-        plain = socket.create_connection((self._uri.host, self._uri.port), CONNECT_S)
+        plain = socket.create_connection((self._uri.host, self._uri.port), self._connect_s)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        # a server that loses power or its network closes no connection
+        plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name, value in (("TCP_KEEPIDLE", 3), ("TCP_KEEPINTVL", 2), ("TCP_KEEPCNT", 5)):
+            if hasattr(socket, name):
+                plain.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         return plain if self._tls is None else self._tls.wrap_socket(plain, server_hostname=self._server_name)
 
     def _handshake(self) -> Response:
         self._flush()
+        self._socket.settimeout(self._connect_s)
         while data := self._socket.recv(65536):
             self._protocol.receive_data(data)
             for event in self._protocol.events_received():

@@ -20,6 +20,8 @@ class WriteIds:
         self._number = 0
 
     def sign(self, request: W) -> W:
-        """The request, stamped with the id of the next write."""
+        """The request, stamped with the id of the next write, unless it is being sent again."""
+        if request.write_id is not None:
+            return request
         self._number += 1
         return replace(request, write_id=WriteId(writer=self._id, number=self._number))

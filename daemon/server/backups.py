@@ -43,6 +43,9 @@ class Backups:
         self._config = config
         self._directory = Path(config.directory)
         self._clock = clock
+        self.newest_ns = 0
+        #: why the last backup has failed.
+        self.problem = ""
 
     async def run(self) -> None:
         """Write a backup whenever one is due. Never returns."""
@@ -51,6 +54,7 @@ class Backups:
                 await asyncio.sleep(min(POLL_S, self._config.interval_s))
                 continue
             names = await asyncio.to_thread(self._names)
+            self.newest_ns = int(max(map(_written_s, _backups(names)), default=0)) * NS_PER_S
             if max(map(self._state.table_index, TOPICS)) <= newest_index(names) <= self._state.index:
                 # nothing has changed: another copy would only push out older ones
                 await asyncio.sleep(self._config.interval_s)
@@ -61,8 +65,10 @@ class Backups:
                 continue
             try:
                 await self.write()
+                self.problem = ""
             except OSError as error:
-                log.error("cannot write a backup to %s: %s", self._directory, error)
+                self.problem = f"cannot write a backup to {self._directory}: {error}"
+                log.error("%s", self.problem)
                 await asyncio.sleep(min(RETRY_S, self._config.interval_s))
 
     async def write(self) -> Path:
@@ -85,7 +91,8 @@ class Backups:
     def _names(self) -> list[str]:
         try:
             return [path.name for path in self._directory.iterdir()]
-        except FileNotFoundError:
+        except OSError:
+            # the attempt to write reports what is wrong
             return []
 
 
@@ -111,11 +118,10 @@ def superfluous(names: Iterable[str], retain: int) -> list[str]:
 
 def due_in_s(names: Iterable[str], interval_s: float, now_ns: int) -> float:
     """Seconds until the next backup; 0: now. One with a time in the future (a clock was wrong) does not count."""
-    ages = []
-    for name in _backups(names):
-        found = _NAME.fullmatch(name)
-        assert found is not None
-        written = datetime.strptime(found[1], _TIME).replace(tzinfo=UTC).timestamp()
-        ages.append(now_ns / NS_PER_S - written)
+    ages = [now_ns / NS_PER_S - _written_s(name) for name in _backups(names)]
     youngest = min((age for age in ages if age >= 0), default=interval_s)
     return max(0.0, interval_s - youngest)
+
+
+def _written_s(name: str) -> float:
+    return datetime.strptime(name.split("-")[1], _TIME).replace(tzinfo=UTC).timestamp()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -48,6 +49,9 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     public_kv_prefixes: tuple[str, ...] = ()
     #: the real Vaults by name; none: secrets are variables.
     vaults: dict[str, VaultSettings] = {}
+    #: for servers that join; see daemon/config/generated.py.
+    inherited: dict[str, Any] = {}
+    not_inherited: tuple[str, ...] = ()
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
     #: None: this server stays alone.

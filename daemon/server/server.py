@@ -41,7 +41,9 @@ from daemon.server.context import ServerContext
 from daemon.server.endpoints.audit import AuditEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
+from daemon.server.endpoints.diagnosis import DiagnosisEndpoints
 from daemon.server.endpoints.gossip import GossipEndpoints
+from daemon.server.endpoints.joining import JoinEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
 from daemon.server.endpoints.registry import Parts, endpoints
 from daemon.server.endpoints.servers import ServerEndpoints
@@ -89,6 +91,7 @@ class Server:
         self.to_node: NodeRouter
         self.removal_check: RemovalCheck
         self.bootstrap: Bootstrap | None = None
+        self.backups: Backups | None = None
         #: None: this server does not gossip.
         self.pool: GossipPool | None = None
         #: the pool of all regions.
@@ -141,7 +144,7 @@ class Server:
         self.context.admit = lambda what, stopping: self.leader.admission.check(what, stopping=stopping)
         self.keyring = Keyring(log_.state)
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)
-        self.acl = Acl(self.context)
+        self.acl = Acl(self.context, requires_token=self.config.acl.require_token)
         self.tokens = TokenStore(self.context, self.encrypter, lambda: self.leader.key_rotation.ensure_key())
         handover = self._handover = Handover(log_.state, self.watch.touch)
         views = Views(
@@ -170,8 +173,8 @@ class Server:
         self._scope.spawn(self._watch_log(log_), "log")
         self._scope.spawn(self._check_keys(log_), "the check of key_file")
         if self.config.server.snapshot.directory:
-            backups = Backups(log_.state, self.config.server.snapshot, clock, lambda: log_.is_current)
-            self._scope.spawn(backups.run(), "backups")
+            self.backups = Backups(log_.state, self.config.server.snapshot, clock, lambda: log_.is_current)
+            self._scope.spawn(self.backups.run(), "backups")
         for pool in (self.pool, self.wan):
             if pool is not None:
                 self._scope.spawn(pool.run(), "pool")
@@ -231,7 +234,9 @@ class Server:
         me = partial(self.directory.record, log_)
         dispatcher.add(
             AuditEndpoints(context, self.config.audit, self.peers, me),
+            DiagnosisEndpoints(log_.server_id, self.directory, self.peers, dispatcher),
             GossipEndpoints(self.pool, self.wan),
+            JoinEndpoints(context, self.config, self.keyring, self.peers),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
             ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
             Recovery(log_, self.peers, record),

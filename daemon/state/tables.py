@@ -27,6 +27,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.intention import Intention
 from daemon.model.job import Job, JobSource
+from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
 from daemon.model.login import BindingRule, SealedAuthMethod
@@ -185,6 +186,7 @@ class Tables:
         self.binding_rules = of(BINDING_RULES, BindingRule)
         self.vault_grants = table("vault_grants", VaultGrant, lambda row: row.key, "policies", _FEW)
         self.authorities = table("authorities", Authority, lambda row: row.name, "authorities", _FEW)
+        self.join_tokens = table("join_tokens", JoinToken, lambda row: row.id, "keys", _FEW)
         self.csi_volumes = table("csi_volumes", CSIVolume, lambda row: "/".join(row.key), "csi", _FEW)
         self.csi_attachments: VolumeNodeTable[CSIAttachment] = VolumeNodeTable()
         indexed("csi_attachments", CSIAttachment, self.csi_attachments, "csi",

@@ -24,6 +24,9 @@ METRICS: dict[str, Metric] = {
     "encamp_info": Metric(
         "gauge", "Always 1; the labels describe the agent", ("version", "region", "datacenter")
     ),
+    "encamp_certificate_remaining_seconds": Metric(
+        "gauge", "Time until the HTTPS certificate expires, if there is one"
+    ),
     "encamp_uptime_seconds": Metric("gauge", "Time since the start of the agent"),
     "encamp_cpu_seconds_total": Metric(
         "counter", "CPU time of the agent, without its worker processes and tasks"

@@ -32,7 +32,14 @@ Roles = Callable[[], tuple["Server | None", "NodeAgent | None"]]
 class Telemetry:
     """Owned by the agent; begins before everything else and ends last."""
 
-    def __init__(self, config: AgentConfig, notifier: Notifier, roles: Roles) -> None:
+    def __init__(
+        self,
+        config: AgentConfig,
+        notifier: Notifier,
+        roles: Roles,
+        certificate_expires_ns: Callable[[], int] = int,
+    ) -> None:
+        self._certificate_expires_ns = certificate_expires_ns
         self._config = config
         self._notifier = notifier
         self._roles = roles
@@ -58,6 +65,10 @@ class Telemetry:
         server, node = self._roles()
         found = [gather.figure("encamp_info", 1, __version__, config.region, config.datacenter)]
         found += gather.of_process(self._pulse, self._started_s)
+        if expires_ns := self._certificate_expires_ns():
+            found.append(
+                gather.figure("encamp_certificate_remaining_seconds", expires_ns / 1e9 - time.time())
+            )
         if server is not None:
             found += await gather.of_server(server)
         if node is not None:

@@ -9,9 +9,10 @@ import click
 
 from daemon.cli import contexts
 from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, settings_of
+from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
 from daemon.cli.text import Cell, table
+from daemon.model.armor import CHARS_MAX, unarmor
 
 
 @command(
@@ -33,12 +34,33 @@ def set_(ctx: click.Context, name: str) -> None:
     given.key_file = given.key_file and os.path.abspath(given.key_file)
     with contexts.editing(contexts_path(os.environ)) as found:
         context = found.contexts.setdefault(name, contexts.Context())
+        context.servers = [] if given.address else context.servers
         for field in CONTEXT_FIELDS:
             setattr(context, field, getattr(given, field) or getattr(context, field))
-        for option, value in given.tls.items():
-            context.tls[option] = os.path.abspath(value) if option.endswith(("-cert", "-key")) else value
+        for key, value in given.tls.items():
+            context.tls[key] = os.path.abspath(value) if key.endswith(("-cert", "-key")) else value
     hint = "" if found.current == name else f" `encamp context use {name}` makes it the current one."
     Console(given.color).line(f'Saved context "{name}".{hint}')
+
+
+@command(
+    "import",
+    example="encamp context import encamp-invite-...\nencamp context import -name prod - < invitation.txt",
+)
+@click.argument("text", metavar="INVITATION")
+@option("-name", metavar="NAME", help="Create or replace this context. Default: a new one, named encamp.")
+@click.pass_context
+def import_(ctx: click.Context, text: str, name: str | None) -> None:
+    """Create a context from the output of `encamp cluster invite`, and make it the current one. `-` reads stdin."""
+    contexts.check_name(name or "encamp")
+    text = sys.stdin.read(CHARS_MAX) if text == "-" else text
+    invitation = unarmor(contexts.INVITATION, text, contexts.Invitation, "invitation")
+    saved = contexts.add(contexts_path(os.environ), name or "encamp", invitation, replace=bool(name))
+    ctx.invoke(use, name=saved)
+    if os.environ.get("ENCAMP_TOKEN") or os.environ.get("NOMAD_TOKEN"):
+        Console(settings_of(ctx).color).warn(
+            "ENCAMP_TOKEN or NOMAD_TOKEN is set in this shell, and overrides the context's token"
+        )
 
 
 @command("use", example="encamp context use prod\nencamp context use none")

@@ -6,7 +6,6 @@ import sys
 
 import click
 
-from daemon.api.agent import AGENT_SELF
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
 from daemon.cli import complete, resolve
@@ -140,7 +139,7 @@ def _say(
 
 def _node(session: Session, typed: str | None, self_: bool, *, ask: bool) -> NodeStub:
     if self_:
-        typed = session.call(AGENT_SELF).node_id
+        typed = session.own_node_id()
     if not typed:
         raise InvalidInput("specify a node: its id, a prefix of it, its name, or -self")
     found = resolve.node(session, typed)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import click
 
-from daemon.api.agent import AGENT_SELF
 from daemon.api.nodes import NODE_ELIGIBILITY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, option
@@ -23,7 +22,7 @@ def eligibility(session: Session, node: str | None, enable: bool, disable: bool,
     """Set whether a node is eligible for new allocations. Running allocations continue."""
     if enable == disable:
         raise InvalidInput("specify one of -enable and -disable")
-    typed = session.call(AGENT_SELF).node_id if self_ else node
+    typed = session.own_node_id() if self_ else node
     if not typed:
         raise InvalidInput("specify a node: its id, a prefix of it, its name, or -self")
     found = resolve.node(session, typed)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 
-from daemon.api.agent import AGENT_SELF
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
@@ -43,7 +42,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     order. If there is no other node, everything is stopped at once. systemd calls this command before the machine shuts
     down, and with -undo after it has started; -undo changes nothing if the node was drained in another way.
     """
-    node_id = session.call(AGENT_SELF).node_id
+    node_id = session.own_node_id()
     if not node_id:
         session.console.line("This agent is not a node: there is nothing to drain")
         return 0

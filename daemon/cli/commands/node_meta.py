@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import click
 
-from daemon.api.agent import AGENT_SELF
 from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ, NodeMetaResponse
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
@@ -28,7 +27,7 @@ def _json(found: NodeMetaResponse) -> dict[str, object]:
 
 
 def _node_id(session: Session, typed: str) -> str:
-    found = resolve.node(session, typed).id if typed else session.call(AGENT_SELF).node_id
+    found = resolve.node(session, typed).id if typed else session.own_node_id()
     if not found:
         raise InvalidInput("this agent runs no node; specify one with -node-id")
     return found

@@ -32,9 +32,7 @@ def status(
     NODE is an id, a unique prefix of one, or a name.
     """
     if self_:
-        from daemon.api.agent import AGENT_SELF
-
-        node = session.call(AGENT_SELF).node_id
+        node = session.own_node_id()
         if not node:
             raise InvalidInput("this agent is not a node; specify a node (`encamp node status` lists them)")
     if node is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import os
+import socket
 import sys
 from contextlib import closing, suppress
 from urllib.parse import parse_qsl, urlencode, urlsplit
@@ -38,6 +39,9 @@ def api(path: str, method: str, headers: tuple[str, ...]) -> None:
     settings.merge_environment(os.environ)
     if not path.startswith("/"):
         raise InvalidInput("give a path such as /v1/jobs")
+    if "," in settings.address:
+        with connect.session(settings) as session:
+            settings.address = session.address
     address = (
         settings.address if settings.address.startswith(("http://", "https://")) else _of_agent(settings)
     )
@@ -57,6 +61,9 @@ def api(path: str, method: str, headers: tuple[str, ...]) -> None:
             else http.client.HTTPConnection(agent.netloc, timeout=SILENCE_S)
         )
         with closing(connection):
+            if agent.scheme == "https" and (name := settings.tls.get("tls-server-name")):
+                plain = socket.create_connection((connection.host, connection.port), SILENCE_S)
+                connection.sock = tls_context(settings.tls).wrap_socket(plain, server_hostname=name)
             connection.request(
                 method.upper(), f"{agent.path.rstrip('/')}{asked.path}?{urlencode(query)}", body, sent
             )

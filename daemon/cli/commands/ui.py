@@ -34,7 +34,7 @@ def ui(session: Session, name: str, show_url: bool, _authenticate: bool) -> None
     With an ACL token, the URL has a one-time token that signs you in. It works once, within ten minutes.
     """
     settings = session.settings
-    base = settings.address if settings.address.startswith(("http://", "https://")) else _of_agent(session)
+    base = session.address if session.address.startswith(("http://", "https://")) else _of_agent(session)
     url = f"{base.rstrip('/')}/ui/{_view(session, name) if name else ''}"
     query = {"region": settings.region, "ott": _one_time_token(session)}
     if given := {key: value for key, value in query.items() if value}:
@@ -52,7 +52,7 @@ def _of_agent(session: Session) -> str:
             "the agent serves no web page: it is too old, has `enabled = false` in its `ui` or `http` block, or "
             "could not open ports.http; its log says which"
         )
-    return reachable(url, session.settings.address)
+    return reachable(url, session.address)
 
 
 def _view(session: Session, name: str) -> str:
@@ -76,7 +76,7 @@ def _one_time_token(session: Session) -> str:
             session.call(POLICY_LIST)
             session.console.warn(
                 "the URL does not sign you in, because a browser can use neither a key nor the agent's socket; "
-                "set ENCAMP_TOKEN to a token from `encamp acl token create`"
+                "use a -context with a token, or set ENCAMP_TOKEN to one from `encamp acl token create`"
             )
         return ""
     try:

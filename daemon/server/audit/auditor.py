@@ -14,6 +14,7 @@ from typing import Any
 
 from daemon.api.access import Capable, Role, Servers
 from daemon.api.gossip import GOSSIP_KEYRING
+from daemon.api.joining import JOIN_REDEEM
 from daemon.config.settings import AuditSettings
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, PermissionDenied, Unavailable
 from daemon.model.server import ServerRecord
@@ -194,6 +195,8 @@ class Auditor:
 def _is_change(request: Any, call: Call) -> bool:
     """What only nodes and servers can call is their routine traffic."""
     operation = call.operation
+    if operation is JOIN_REDEEM:
+        return True
     if not operation.is_write or not isinstance(operation.needs, Capable) or _is_passed_on(call):
         return False
     return operation is not GOSSIP_KEYRING or request is None or request.step != "list"

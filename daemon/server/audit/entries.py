@@ -20,6 +20,7 @@ from daemon.config.settings import AuditFilter
 from daemon.model.acl import Link
 from daemon.model.base import NS_PER_S, decode
 from daemon.model.errors import EncampError, PermissionDenied
+from daemon.model.join_token import PREFIX
 from daemon.model.scopes import NAMESPACE_LIMIT
 from daemon.rpc.dispatch import Call
 from daemon.server.audit.subjects import details_of, field_of, object_of
@@ -39,7 +40,14 @@ _CHARS_MAX = 256
 _ERROR_CHARS_MAX = 1024
 _POLICIES_MAX = 16
 #: fields of answers with the id that the servers have given to an object.
-_CREATED = ("token.accessor_id", "role.id", "binding_rule.id", "volume.id", "dispatched_job_id")
+_CREATED = (
+    "token.accessor_id",
+    "role.id",
+    "binding_rule.id",
+    "volume.id",
+    "join_token.id",
+    "dispatched_job_id",
+)
 _FIELD = re.compile(r"\{([\w.]+)\}")
 
 
@@ -87,7 +95,7 @@ def request_of(state: State, call: Call, request: Any) -> dict[str, Any]:
     def shown(value: object) -> str:
         text = str(value)[:_CHARS_MAX]
         # people confuse the accessor of a token with its secret
-        return "(secret)" if state.acl.tokens.with_hash(hash_of(text)) is not None else text
+        return "(secret)" if PREFIX in text or state.acl.tokens.with_hash(hash_of(text)) is not None else text
 
     def plain(value: Any) -> Any:
         if isinstance(value, tuple):

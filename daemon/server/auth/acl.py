@@ -34,6 +34,17 @@ ARRIVAL_S = 0.5
 RECHECK_S = 1.0
 _COMPILED_MAX = 20_000
 _ANONYMOUS = Bearer("anonymous")
+#: what `acl.require_token` leaves to the usual rules: signing in, the public keys of identities, and enabled metrics.
+_WITHOUT_TOKEN = frozenset(
+    {
+        "ACL.ListAuthMethods",
+        "ACL.Login",
+        "ACL.OIDCAuthURL",
+        "ACL.OIDCCompleteAuth",
+        "ACL.ExchangeOneTimeToken",
+    }
+    | {"Keyring.List", "Keyring.GetConfig", "Agent.Metrics"}
+)
 _NEEDS_TLS = (
     "a token travels between machines only over TLS: set `tls { http = true }` on the agent, or "
     "`http { behind_tls_proxy = true }` if a proxy provides TLS"
@@ -47,8 +58,9 @@ _NEEDS_KEY = (
 class Acl:
     """Owned by the server. Without ACLs, it judges only the requests that come through the sockets of tasks."""
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, *, requires_token: bool = False) -> None:
         self._context = context
+        self._requires_token = requires_token
         self._workload_tokens = WorkloadTokens(context)
         self._compiled: dict[Hashable, Rights] = {}
         #: the policies that are attached to jobs; None: not read yet.
@@ -95,6 +107,13 @@ class Acl:
         call.judged_at = self._context.state.index
         if call.caller.is_unencrypted and (request.token or call.operation.response is TokenResponse):
             refuse(call.operation.name, _NEEDS_TLS, reason="needs_tls")
+        if self._requires_token and not request.token and call.operation.name not in _WITHOUT_TOKEN:
+            call.bearer = _ANONYMOUS
+            why = (
+                "it needs a token; ask for an invitation, or use `encamp login`, -token or ENCAMP_TOKEN. On a "
+                "server, use sudo"
+            )
+            refuse(call.operation.name, why, reason="needs_token")
         if call.operation is ACL_BOOTSTRAP and call.caller.entry is Entry.FULL:
             self._admit_bootstrap(request, call)
         elif not self._resolve(request.token, call):

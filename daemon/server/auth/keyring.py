@@ -83,11 +83,15 @@ class Keyring:
 
     def servers(self) -> tuple[str, ...]:
         """Public keys of the servers. Raises Unavailable where there are none."""
+        return self.secrets().credentials.servers
+
+    def secrets(self) -> ClusterSecrets:
+        """Raises Unavailable where there are none."""
         if self._secrets is None:
             raise Unavailable(
                 "this server runs without keys: `encamp operator keygen` creates them; then set key_file"
             )
-        return self._secrets.credentials.servers
+        return self._secrets
 
     def all(self) -> list[EnrolledKey]:
         """All keys of nodes and operators: enrolled ones, and those that come with the cluster key."""

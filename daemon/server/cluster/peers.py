@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar
 
 from daemon.api.cluster import SERVER_STATUS, ServerStatusRequest, ServerStatusResponse
+from daemon.api.joining import ServerPortList
 from daemon.api.operation import Operation
-from daemon.model.errors import Unavailable
+from daemon.model.errors import EncampError, Unavailable
+from daemon.model.server import ServerRecord
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.stream import Stream
 
@@ -91,6 +94,19 @@ class Peers:
         """The status of the server there. Raises: EncampError, when it does not answer within STATUS_S."""
         connection = await self.at(address)
         return await connection.call(SERVER_STATUS, ServerStatusRequest(), timeout_s=STATUS_S)
+
+    async def listeners(self, servers: Iterable[ServerRecord]) -> tuple[ServerPortList, ...]:
+        """Ask the servers where they listen."""
+
+        async def of(server: ServerRecord) -> ServerPortList:
+            try:
+                gossip = (await self.status(server.rpc_address)).gossip_address
+            except EncampError:
+                return ServerPortList(server=server)
+            addresses = server.rpc_address, gossip, server.raft_address
+            return ServerPortList(server=server, listeners=tuple(filter(None, addresses)))
+
+        return tuple(await asyncio.gather(*map(of, servers)))
 
     async def close(self) -> None:
         """Close all connections, newest first."""

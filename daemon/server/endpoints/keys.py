@@ -42,6 +42,11 @@ class KeyEndpoints:
         ):
             self._note_arrival(node_id)
             return api.Empty(index=state.index)
+        if pool is None and not request.proofs:
+            raise PermissionDenied(
+                f"the servers do not know the key of node {node_id}: restore their backup, or run `encamp cluster "
+                f"join` on the node with a new token"
+            )
         if pool is None:
             raise PermissionDenied(
                 f"node {node_id} does not have the join key of this cluster: its key_file belongs to another "
@@ -49,7 +54,11 @@ class KeyEndpoints:
                 "accepted; give it the node.key of `encamp operator keygen`"
             )
         key = EnrolledKey(
-            id=_key(request.key), role=KeyRole.NODE, node_id=node_id, node_pool=pool, name=_name(request.name)
+            id=checked_key(request.key),
+            role=KeyRole.NODE,
+            node_id=node_id,
+            node_pool=pool,
+            name=checked_name(request.name),
         )
         node = state.node(node_id)
         # a server's own node has no key, and one that a stranger enrols for it would lock it out
@@ -72,7 +81,7 @@ class KeyEndpoints:
     async def add(self, request: api.KeyAddRequest, call: Call) -> api.KeyAddResponse:
         """Enrol the key of another operator."""
         servers = self._keyring.servers()
-        name = _name(require(request.name, "a name"))
+        name = checked_name(require(request.name, "a name"))
         done = await self._enrol(_operators(request, name))
         return api.KeyAddResponse(index=done.index, servers=servers)
 
@@ -121,7 +130,7 @@ class KeyEndpoints:
 
 def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
     return EnrolledKey(
-        id=_key(request.key),
+        id=checked_key(request.key),
         role=KeyRole.OPERATOR,
         name=name,
         read_only=request.read_only,
@@ -129,13 +138,13 @@ def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
     )
 
 
-def _key(text: str) -> str:
+def checked_key(text: str) -> str:
     if not _KEY.fullmatch(text):
         raise InvalidInput("a key must be given as 64 hex digits")
     return text
 
 
-def _name(text: str) -> str:
+def checked_name(text: str) -> str:
     if len(text) > _NAME_MAX or not text.isprintable():
         raise InvalidInput(f"the name of a key has at most {_NAME_MAX} characters, all of them printable")
     return text

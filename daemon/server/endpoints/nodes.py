@@ -163,7 +163,9 @@ class NodeEndpoints:
             try:
                 self._leader().volumes.planner().move(volume)
             except Conflict as error:
-                advice = "to leave it, move the other volumes with `encamp volume move`, and drain without -move-volumes"
+                advice = (
+                    "to leave it, move the others with `encamp volume move`, and drain without -move-volumes"
+                )
                 raise Conflict(f"the drain was not started: {error.message}; {advice}") from None
 
     @handles(api.NODE_EVALUATE)

@@ -26,6 +26,7 @@ from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.events import EventEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
+from daemon.server.endpoints.https import HttpsEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
@@ -98,6 +99,7 @@ def endpoints(parts: Parts) -> list[object]:
         EvalEndpoints(context, leader),
         EventEndpoints(context, parts.changes),
         HeartbeatEndpoints(context, leader, parts.connections),
+        HttpsEndpoints(context, parts.authorities),
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),

@@ -10,6 +10,7 @@ from daemon.state.apply import (  # noqa: F401
     drains,
     intentions,
     jobs,
+    join_tokens,
     keys,
     launches,
     nodes,

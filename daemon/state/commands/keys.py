@@ -1,10 +1,11 @@
-"""Commands about keys of nodes and operators, and about certificate authorities. Pure."""
+"""Commands about keys of nodes and operators, join tokens and certificate authorities. Pure."""
 
 from __future__ import annotations
 
 from typing import ClassVar
 
 from daemon.model.authority import Authority
+from daemon.model.join_token import SINCE, JoinToken
 from daemon.model.key import EnrolledKey
 from daemon.state.commands.base import Command
 
@@ -27,3 +28,32 @@ class AuthorityPut(Command, frozen=True, kw_only=True):
     since: ClassVar[int] = 3
 
     authority: Authority
+
+
+class JoinTokenPut(Command, frozen=True, kw_only=True):
+    """Store a new join token."""
+
+    since: ClassVar[int] = SINCE
+
+    token: JoinToken
+    wall_ns: int
+
+
+class JoinTokenRevoke(Command, frozen=True, kw_only=True):
+    """Refuse a join token from now on."""
+
+    since: ClassVar[int] = SINCE
+
+    id: str
+
+
+class JoinTokenUse(Command, frozen=True, kw_only=True):
+    """A machine joins. The leader has checked the secret."""
+
+    since: ClassVar[int] = SINCE
+
+    id: str
+    wall_ns: int
+    key: str
+    node_id: str = ""
+    name: str = ""

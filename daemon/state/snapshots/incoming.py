@@ -3,7 +3,7 @@
 Theory: the parts of the backup are log entries, so every server has them, whatever fails meanwhile. The last entry
 replaces the whole state at one index. Indexes that clients see never go back: with a backup of another cluster they
 jump ahead (`Tables.shift`), and every table counts as changed. What belongs to the cluster itself stays: its id, its
-servers, and its keys (a revoked key never becomes valid again).
+servers, its keys and its join tokens (a revoked one never becomes valid again).
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class Incoming:
         new.feature_level = old.feature_level
         new.incoming = None
         _add_unknown(old.keys, new.keys)
-        new.carry_over(old, "servers", "writes", "keys")
+        new.carry_over(old, "servers", "writes", "keys", "join_tokens")
         return new
 
 

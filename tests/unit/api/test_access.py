@@ -50,6 +50,7 @@ ACL.UpsertBindingRule               cluster:manage               operator
 ACL.UpsertPolicy                    cluster:manage               operator
 ACL.UpsertRole                      cluster:manage               operator
 ACL.UpsertToken                     cluster:manage               operator
+Agent.Diagnose                      -
 Agent.Health                        status:read                  operator reader http
 Agent.Metrics                       metrics:read                 operator reader http
 Agent.Monitor                       agent:debug                  operator reader
@@ -107,6 +108,10 @@ FileSystem.Logs                     read-logs                    operator reader
 FileSystem.Stat                     list-fs                      operator reader
 FileSystem.Stream                   read-fs                      operator
 Gossip.Keyring                      agent:write                  operator
+HTTPS.Root                          status:read                  operator reader http
+HTTPS.Rotate                        cluster:manage               operator
+HTTPS.Sign                          -                            node
+HTTPS.Watch                         -                            node
 HostVolume.Backup                   host-volume-create           operator
 HostVolume.Cancel                   host-volume-create           operator
 HostVolume.Delete                   host-volume-delete           operator
@@ -145,6 +150,11 @@ Job.Stable                          stable-job                   operator
 Job.TagVersion                      tag-job-version              operator
 Job.Validate                        read-job                     operator reader
 Job.Why                             read-job                     operator reader
+JoinToken.Check                     -                            operator node stranger
+JoinToken.Create                    cluster:manage               operator
+JoinToken.List                      operator:read                operator reader
+JoinToken.Redeem                    -                            operator node stranger
+JoinToken.Revoke                    cluster:manage               operator
 Key.Add                             cluster:manage               operator
 Key.Enrol                           -                            operator node stranger
 Key.List                            operator:read                operator reader
@@ -161,6 +171,7 @@ Namespace.UpsertNamespace           cluster:manage               operator
 Node.AddAnonymousVolume             -                            node
 Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
+Node.Diagnose                       node:read                    operator reader
 Node.Evaluate                       node:write                   operator
 Node.FetchDisk                      -                            node
 Node.FetchVolumeFiles               -                            node
@@ -225,6 +236,7 @@ Scaling.GetPolicy                   read-scaling-policy          operator reader
 Scaling.ListPolicies                list-scaling-policies        operator reader
 Search.FuzzySearch                  self:read                    operator reader
 Search.PrefixSearch                 self:read                    operator reader
+Server.Diagnose                     agent:read                   operator reader
 Server.ForceLeave                   agent:write                  operator
 Server.Join                         agent:write                  operator
 Server.Pledge                       -

@@ -60,6 +60,7 @@ ports {
 }
 acl {
   enabled                  = true
+  require_token            = true
   token_min_expiration_ttl = "1s"
   token_max_expiration_ttl = "1h"
 }
@@ -299,8 +300,15 @@ def test_every_setting_is_read(tmp_path: Path) -> None:
                 result.append(path + name)
         return result
 
-    # open access excludes ACLs, `tls.http` needs real files, and `tls.rpc` is an error
-    assert same(config, defaults) == ["dev", "http.access", "tls.http", "tls.rpc"]
+    # open access excludes ACLs, `tls.http` needs real files, `tls.auto` excludes them, and `tls.rpc` is an error
+    assert same(config, defaults) == [
+        "dev",
+        "http.access",
+        "tls.http",
+        "tls.auto",
+        "tls.auto_ttl_s",
+        "tls.rpc",
+    ]
     assert len(config.warnings) == 1 and "http = true" in config.warnings[0]
     assert config.client.reserved == Reserved(
         cpu=500, memory_mb=256, disk_mb=1024, ports=(22, 80, 81, 82), cores=(0, 1)

@@ -100,7 +100,7 @@ def test_every_change_declares_what_its_line_names():
     changes = {
         name: each
         for name, each in api.OPERATIONS.items()
-        if each.is_write and isinstance(each.needs, Capable)
+        if (each.is_write and isinstance(each.needs, Capable)) or each is api.JOIN_REDEEM
     }
     assert subjects.NAMED.keys() == changes.keys()
     for name, paths in subjects.NAMED.items():

@@ -25,16 +25,16 @@ LEAST = {
         Namespace.GetNamespace Namespace.ListNamespaces NodePool.List
         Quota.GetQuotaSpec Quota.GetQuotaUsage Quota.ListQuotaSpecs Quota.ListQuotaUsages
         ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig
-        ACL.UpsertOneTimeToken ACL.ExchangeOneTimeToken""",
+        ACL.UpsertOneTimeToken ACL.ExchangeOneTimeToken HTTPS.Root""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
         Namespace.DeleteNamespace Namespace.UpsertNamespace Region.AcceptAuthority
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
-        BackupTarget.Upsert BackupTarget.Delete""",
+        BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
-        Node.ReadCatalog
+        Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -90,17 +90,17 @@ LEAST = {
     "variables: read": "Variables.Read",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
     "variables: destroy": "Variables.Delete",
-    "node: read": "ClientStats.Stats Node.GetNode Node.List NodeMeta.Read Status.Members",
+    "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List NodeMeta.Read Status.Members",
     "node: write": """Allocations.GarbageCollectAll Node.Deregister Node.Evaluate Node.UpdateDrain
         Node.UpdateEligibility NodeMeta.Apply""",
     "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",
     "node_pool: write": "NodePool.UpsertNodePool",
     "node_pool: delete": "NodePool.DeleteNodePool",
     "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
-    "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks",
+    "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks Server.Diagnose",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
     "operator: read": """BackupTarget.Get BackupTarget.List
-        Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
+        JoinToken.List Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
         Operator.ServerHealth""",
     "operator: write": "Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
     "operator: snapshot-save": "Operator.SnapshotSave",
@@ -110,7 +110,7 @@ LEAST = {
 }
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
-OF_NODES = """Node.IssueCertificate Node.ReadCatalog
+OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI
@@ -143,7 +143,11 @@ def disarm(dispatcher):
         async def handler(request, call, real=real):
             return await (answer_without_effect if call.bearer or not real else real)(request, call)
 
-        if NEEDS[name] != "no token" and name != "ACL.Check" and operation.served_by != "node":
+        if (
+            (NEEDS[name] != "no token" or name == "Agent.Diagnose")
+            and name != "ACL.Check"
+            and operation.served_by != "node"
+        ):
             dispatcher._handlers[name] = handler
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.model.server import ServerRecord
 from daemon.model.tasks import TaskState
@@ -17,7 +18,7 @@ from daemon.state.changes import Changes
 from daemon.state.commands import AllocClientUpdate, AnyCommand, ClientUpdate, JobRegister
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import ClusterInit, FeatureLevelSet, MembersSet, RestoreEnd, RestorePart
-from daemon.state.commands.keys import KeyEnrol, KeysRevoke
+from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse, KeyEnrol, KeysRevoke
 from daemon.state.state import State
 from daemon.state.tables import TOPICS
 from tests.support.state_factory import World, block, job, plan, uid
@@ -183,3 +184,20 @@ def test_large_rows_are_spread_over_pieces_that_fit_into_a_message() -> None:
     pieces = list(world.state.snapshot().pieces())
     assert max(map(len, pieces)) < 5 << 20
     assert list(State.restore(pieces).jobs()) == list(world.state.jobs())
+
+
+def test_a_restore_revives_no_join_token() -> None:
+    cluster, other = Cluster("one"), Cluster("two")
+    for name in ("used", "revoked"):
+        cluster.apply(
+            JoinTokenPut(
+                time_ns=1, wall_ns=1, token=JoinToken(id=name, role="server", expires_ns=9, max_uses=1)
+            )
+        )
+    data = cluster.saved()
+    cluster.apply(JoinTokenUse(time_ns=2, wall_ns=2, id="used", key=KEYS[0]))
+    cluster.apply(JoinTokenRevoke(time_ns=2, id="revoked"))
+    for each, left in ((cluster, {"used", "revoked"}), (other, set())):
+        each.restore(data)
+        again = State.restore(each.state.snapshot().pieces())
+        assert again.restored_index and {row.status(3) for row in again.table("join_tokens").values()} == left

@@ -1,0 +1,62 @@
+"""What an agent reports about its own machine to `encamp cluster status`."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from daemon.agent.http_listener import HttpListener
+from daemon.api import catalog as api
+from daemon.rpc.dispatch import Call, handles
+from daemon.rpc.probe import unreachable
+
+if TYPE_CHECKING:
+    from daemon.server.server import Server
+
+
+class NodeDiagnosis:
+    """The part that all agents have."""
+
+    def __init__(self, data_dir: Path, http: HttpListener) -> None:
+        self._data_dir = data_dir
+        self._http = http
+
+    @handles(api.NODE_DIAGNOSE)
+    async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
+        """The clock, disk and certificate of this agent."""
+        disk = await asyncio.to_thread(shutil.disk_usage, self._data_dir)
+        return api.Diagnosis(
+            disk_free_bytes=disk.free,
+            disk_total_bytes=disk.total,
+            certificate_expires_ns=self._http.certificate_expires_ns(),
+            certificate_is_automatic=self._http.renewal is not None,
+            http_problem=self._http.problem,
+            wall_ns=time.time_ns(),
+        )
+
+
+class ServerDiagnosis:
+    """Adds what only a server has."""
+
+    def __init__(self, common: NodeDiagnosis, server: Server) -> None:
+        self._common = common
+        self._server = server
+
+    @handles(api.AGENT_DIAGNOSE)
+    async def diagnose(self, request: api.DiagnoseRequest, call: Call) -> api.Diagnosis:
+        """The clock is read last, because the caller compares it with the time of the response."""
+        backups, closed = self._server.backups, await unreachable(request.listeners)
+        common: api.Diagnosis = await self._common.diagnose(api.IdQuery(id=""), call)
+        return replace(
+            common,
+            unreachable=closed,
+            settings=self._server.config.inherited,
+            writes_snapshots=backups is not None,
+            newest_snapshot_ns=backups.newest_ns if backups else 0,
+            snapshot_problem=backups.problem if backups else "",
+        )

@@ -1,0 +1,42 @@
+"""Messages with which `encamp cluster status` examines single agents. Pure."""
+
+from typing import Any
+
+from daemon.api.access import InCluster, Servers, Target
+from daemon.api.base import Answer, IdQuery, Query
+from daemon.api.operation import Kind, Operation
+
+
+class DiagnoseRequest(Query, frozen=True, kw_only=True):
+    """`listeners`: the `host:port` to which the agent shall try to connect."""
+
+    listeners: tuple[str, ...] = ()
+
+
+class Diagnosis(Answer, frozen=True, kw_only=True):
+    """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
+
+    wall_ns: int = 0
+    disk_free_bytes: int = 0
+    disk_total_bytes: int = 0
+    #: the listeners that it has not reached, with the reasons.
+    unreachable: dict[str, str] = {}
+    certificate_expires_ns: int = 0
+    certificate_is_automatic: bool = False
+    #: why the HTTP API has no listener, or no current certificate.
+    http_problem: str = ""
+    writes_snapshots: bool = False
+    newest_snapshot_ns: int = 0
+    snapshot_problem: str = ""
+    #: of a server: the settings that all servers must share, by their dotted keys.
+    settings: dict[str, Any] = {}
+
+
+# fmt: off
+SERVER_DIAGNOSE = Operation(
+    "Server.Diagnose", IdQuery, Diagnosis, Kind.READ, needs=InCluster("agent:read"), http=None)
+NODE_DIAGNOSE = Operation(
+    "Node.Diagnose", IdQuery, Diagnosis, Kind.READ, served_by="node",
+    needs=InCluster("node:read", of=Target("node")), http=None)
+AGENT_DIAGNOSE = Operation(
+    "Agent.Diagnose", DiagnoseRequest, Diagnosis, Kind.READ, served_by="agent", needs=Servers(), http=None)

@@ -1,0 +1,1 @@
+"""The parts of `encamp cluster`: setting up a machine, and checking a whole cluster."""

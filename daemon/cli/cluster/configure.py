@@ -1,0 +1,136 @@
+"""Chooses the address of a new machine, writes its configuration, and checks that its agent could start."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from daemon.cli.cluster.machine import Machine, has_files
+from daemon.config.generated import render
+from daemon.config.interfaces import machine_interfaces
+from daemon.config.settings import AgentConfig
+from daemon.model.addresses import host_port, is_loopback, parse_ip
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.template.sources import Interface
+from plugins.private import private_directory
+
+
+@dataclass(frozen=True)
+class Choices:
+    """The options that `init` and `join` share."""
+
+    advertise: str
+    name: str
+    datacenter: str
+    server_only: bool
+    raw_exec: bool
+
+
+def own_interface(wanted: str, peer: str = "") -> Interface:
+    """The interface with this address or name; else that of the route to `peer`, or the default. Raises:
+    InvalidInput."""
+    known = sorted(machine_interfaces(), key=lambda each: ":" in each.address)
+    usable = [each for each in known if not (is_loopback(each.address) or each.address.startswith("fe80:"))]
+    if peer and not wanted:
+        family, *_, to = socket.getaddrinfo(peer, 9)[0]
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            # this only looks up the route
+            probe.connect(to)
+            wanted = probe.getsockname()[0]
+    if (ip := parse_ip(wanted)) and ip.is_loopback:
+        return Interface(name="lo", address=wanted)
+    if wanted:
+        found = [each for each in usable if str(ip or wanted) in (each.address, each.name)]
+    else:
+        found = [each for each in usable if each.is_default] or (usable if len(usable) == 1 else [])
+    if not found:
+        why = (
+            f"this machine has no address or interface {wanted}"
+            if wanted
+            else "this machine has no default route"
+        )
+        listed = ", ".join(
+            [*(f"{each.address} ({each.name})" for each in usable), "127.0.0.1 (only this machine)"]
+        )
+        raise InvalidInput(
+            f"{why}; use -advertise with the address at which other machines reach it: {listed}"
+        )
+    return found[0]
+
+
+def settings_of(
+    machine: Machine, choices: Choices, interface: Interface, given: Mapping[str, Any], *, is_server: bool
+) -> dict[str, Any]:
+    """The configuration by its dotted keys. `given`: what the cluster decides. Pure."""
+    found: dict[str, Any] = {
+        "name": choices.name,
+        "data_dir": str(machine.data_dir),
+        "key_file": str(machine.config_dir / ("cluster.key" if is_server else "node.key")),
+        "server.enabled": is_server or "",
+        "client.enabled": True,
+        "client.network_interface": "" if interface.is_default else interface.name,
+        **given,
+        "datacenter": choices.datacenter or given.get("datacenter", ""),
+        'plugin "raw_exec".config.enabled': choices.raw_exec,
+    }
+    if is_server:
+        found |= {
+            "bind_addr": interface.address,
+            "server.snapshot.directory": str(machine.data_dir / "backups"),
+        }
+    if "http.networks" in given:
+        found |= {"http.address": interface.address, "http.loopback": True}
+    if "audit.enabled" in given:
+        # without a limit the log would fill the disk, and then stop all changes
+        found |= {'audit.sink "file".rotate_bytes': 50_000_000, 'audit.sink "file".rotate_max_files': 30}
+    unwanted = ("client.", "plugin ") if choices.server_only else ()
+    return {key: value for key, value in found.items() if value != "" and not key.startswith(unwanted)}
+
+
+def existing(machine: Machine) -> AgentConfig | None:
+    """The configuration of an agent, if the machine has one. Files that only add settings are none."""
+    if machine.config_file.exists():
+        return machine.config()
+    with suppress(InvalidInput):
+        return machine.config()
+    return None
+
+
+def configure(machine: Machine, command: str, settings: Mapping[str, Any]) -> AgentConfig:
+    """Write the configuration, and create the data directory. Raises: ConfigErrors, Conflict."""
+    machine.create(machine.config_file, render(command, settings), 0o644)
+    config = machine.config()
+    if has_files(data_dir := Path(config.data_dir)):
+        raise Conflict(
+            f"{data_dir} is not empty, and may hold the data of an earlier agent; move it away first"
+        )
+    machine.will_create(data_dir)
+    private_directory(data_dir, passable=True)
+    return config
+
+
+@contextmanager
+def listening(config: AgentConfig) -> Iterator[socket.socket]:
+    """Hold the ports of a server, and yield its UDP socket. Raises: Conflict, if another program has one."""
+    wanted = [(name, config.listens_on(name), socket.SOCK_STREAM) for name in ("rpc", "serf", "raft")]
+    wanted += [("http", config.http.address, socket.SOCK_STREAM)] if config.http.address else []
+    with ExitStack() as held:
+        for name, host, kind in (*wanted, ("serf", config.listens_on("serf"), socket.SOCK_DGRAM)):
+            port, family = getattr(config.ports, name), socket.AF_INET6 if ":" in host else socket.AF_INET
+            try:
+                if kind == socket.SOCK_STREAM:
+                    held.enter_context(socket.create_server((host, port), family=family))
+                else:
+                    udp = held.enter_context(socket.socket(family, kind))
+                    udp.bind((host, port))
+            except OSError as error:
+                raise Conflict(
+                    f"cannot listen on {host_port(host, port)}: {os.strerror(error.errno or 0)}; stop the program "
+                    f"that uses the port, or set ports.{name} in a file in {Path(config.key_file).parent}"
+                ) from None
+        yield udp

@@ -1,0 +1,405 @@
+"""The rules of `encamp cluster status`: from facts about a cluster to findings with advice. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from daemon.api.diagnosis import Diagnosis
+from daemon.api.node_list import NodeStub
+from daemon.cli.text import many, size, span
+from daemon.jobspec.cron import next_launch_ns
+from daemon.model.backup import BackupRepository, BackupTarget
+from daemon.model.base import NS_PER_S, Wire
+from daemon.model.policies import PeriodicConfig
+from daemon.model.server import ServerHealth
+from daemon.model.volume import DynamicVolume
+
+#: a note is a choice that the operator may have made on purpose.
+Level = Literal["ok", "note", "warning", "critical"]
+LEVELS: tuple[Level, ...] = ("ok", "note", "warning", "critical")
+_Found = Iterator[tuple[Level, str, str]]
+_HOUR_NS = 3600 * NS_PER_S
+_DAY_NS = 24 * _HOUR_NS
+_SKEW_S = 5.0
+_LOG = "`journalctl -u encamp` there"
+
+
+class Finding(Wire, frozen=True, kw_only=True):
+    """One result of a check."""
+
+    check: str
+    level: Level
+    text: str
+    advice: str
+
+
+@dataclass(frozen=True)
+class Examined:
+    """One agent. `ahead_s`: its clock against that of the command's machine."""
+
+    name: str
+    is_server: bool
+    said: Diagnosis
+    ahead_s: float = 0.0
+
+
+@dataclass
+class Facts:
+    """What the command has read."""
+
+    now_ns: int
+    servers: Sequence[ServerHealth]
+    has_leader: bool = True
+    nodes: Sequence[NodeStub] = ()
+    #: the leader first.
+    agents: list[Examined] = field(default_factory=list)
+    #: name of an agent -> why it could not be examined.
+    silent: dict[str, str] = field(default_factory=dict)
+    #: ready nodes that were not asked.
+    skipped: int = 0
+    ca_expires_ns: int = 0
+    targets: Sequence[BackupTarget] = ()
+    repositories: Sequence[BackupRepository] = ()
+    volumes: Sequence[DynamicVolume] = ()
+
+    def ago(self, time_ns: int) -> str:
+        return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
+
+
+def findings(facts: Facts) -> list[Finding]:
+    """Each check's problems or, if it has none, its summary."""
+    found = []
+    for check, rule in _RULES.items():
+        rows = [
+            Finding(check=check, level=level, text=text, advice=advice) for level, text, advice in rule(facts)
+        ]
+        has_problem = any(each.level in LEVELS[2:] for each in rows)
+        found += [each for each in rows if each.level != "ok" or not has_problem]
+    return found
+
+
+def _names(names: Sequence[str]) -> str:
+    return ", ".join(sorted(names)[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
+
+
+def _quorum(facts: Facts) -> _Found:
+    if not facts.has_leader:
+        yield (
+            "critical",
+            "there is no leader, so nothing can change; running tasks continue",
+            "Start a majority of the servers. If their disks are lost, run `encamp operator recover` on a survivor.",
+        )
+        return
+    voters = [each for each in facts.servers if each.voter]
+    healthy = sum(each.healthy for each in voters)
+    tolerance = max(0, healthy - len(voters) // 2 - 1)
+    text = f"{healthy} of {many(len(voters), 'voter')} healthy; the cluster survives {many(tolerance, 'more failure')}"
+    if len(facts.servers) < 3:
+        yield (
+            "note" if len(facts.servers) == 1 else "warning",
+            text,
+            "Three servers survive the loss of one: `encamp cluster token -role server`.",
+        )
+    else:
+        yield "ok" if tolerance and healthy == len(voters) else "note", text, ""
+    for each in facts.servers:
+        if not each.healthy:
+            what = "lags behind the leader" if each.status == "alive" else "does not respond"
+            yield (
+                "warning",
+                f"the server {each.name} {what}",
+                f"See {_LOG}. If it is gone for good, run `encamp operator raft remove-peer {each.id[:8]}`, and "
+                f"add another.",
+            )
+        elif not each.voter:
+            yield (
+                "note",
+                f"the server {each.name} is no voter yet",
+                "New servers become voters one at a time, within a minute.",
+            )
+
+
+def _nodes(facts: Facts) -> _Found:
+    ready = [each for each in facts.nodes if each.status == "ready"]
+    if facts.has_leader:
+        yield (
+            "ok" if ready else "note",
+            f"{many(len(ready), 'node')} ready",
+            "" if ready else "`encamp cluster token` adds some.",
+        )
+    if names := [each.name for each in facts.nodes if each.status in ("down", "disconnected")]:
+        yield (
+            "warning",
+            f"down: {_names(names)}",
+            f"See {_LOG}. `encamp system gc` deletes nodes that are gone for good.",
+        )
+    if names := [each.name for each in ready if each.quarantine]:
+        yield "warning", f"quarantined: {_names(names)}", "`encamp node status NODE` says why."
+    if names := [each.name for each in ready if each.scheduling_eligibility != "eligible"]:
+        yield (
+            "note",
+            f"taking no new work: {_names(names)}",
+            "`encamp node eligibility -enable NODE` changes that.",
+        )
+    for name, why in facts.silent.items():
+        yield "warning", f"{name} could not be examined: {why}", f"See {_LOG}."
+    if facts.skipped:
+        yield (
+            "note",
+            f"the clocks and free space of {many(facts.skipped, 'node')} were not checked",
+            "-all checks every node.",
+        )
+
+
+def _versions(facts: Facts) -> _Found:
+    names: dict[str, set[str]] = {}
+    for name, version in [(each.name, each.version) for each in facts.servers] + [
+        (each.name, each.version) for each in facts.nodes if each.status == "ready"
+    ]:
+        names.setdefault(version or "unknown", set()).add(name)
+    if len(names) == 1:
+        yield "ok", f"all agents run {next(iter(names))}", ""
+    elif names:
+        yield (
+            "warning",
+            "; ".join(f"{version} on {_names(list(each))}" for version, each in sorted(names.items())),
+            "Finish the upgrade: the servers first, one at a time, then the nodes.",
+        )
+
+
+def _clocks(facts: Facts) -> _Found:
+    if facts.agents:
+        yield "ok", f"within {_SKEW_S:g} s of each other", ""
+    for each in facts.agents[1:]:
+        if abs(ahead_s := each.ahead_s - facts.agents[0].ahead_s) > _SKEW_S:
+            way = "ahead of" if ahead_s > 0 else "behind"
+            yield (
+                "warning",
+                f"{each.name} is {span(abs(ahead_s))} {way} {facts.agents[0].name}",
+                "Run `timedatectl set-ntp true` on both.",
+            )
+
+
+def _ports(facts: Facts) -> _Found:
+    if (count := sum(each.is_server for each in facts.agents)) > 1:
+        yield "ok", f"{count} servers reach each other's TCP ports", ""
+    for each in facts.agents:
+        for address, why in each.said.unreachable.items():
+            yield (
+                "warning",
+                f"{each.name} cannot connect to {address}: {why}",
+                "Open this port between the servers.",
+            )
+    for server in facts.servers:
+        if server.healthy and server.gossip in ("suspect", "failed"):
+            yield (
+                "warning",
+                f"gossip does not reach {server.name}",
+                "Open its gossip port (4648) for UDP and TCP.",
+            )
+
+
+def _disks(facts: Facts) -> _Found:
+    if facts.agents:
+        least = min(facts.agents, key=lambda each: each.said.disk_free_bytes)
+        yield "ok", f"the least free space is {size(least.said.disk_free_bytes)}, on {least.name}", ""
+    advice = "Free some space on the disk of its data_dir, or enlarge the disk."
+    full = {
+        each.name: each.disk_problem for each in facts.nodes if each.disk_problem and each.status == "ready"
+    }
+    for name, why in full.items():
+        yield "critical", f"{name}: {why}", advice
+    for each in facts.agents:
+        free, total = each.said.disk_free_bytes, each.said.disk_total_bytes
+        if free < min(total / 10, 20 << 30) and each.name not in full:
+            yield (
+                "critical" if free < 100 << 20 else "warning",
+                f"{each.name} has {size(free)} of {size(total)} free",
+                advice,
+            )
+
+
+def _certificates(facts: Facts) -> _Found:
+    left = [
+        (each, each.said.certificate_expires_ns - each.said.wall_ns)
+        for each in facts.agents
+        if each.said.certificate_expires_ns
+    ]
+    if left:
+        how = (
+            ", and renewed automatically"
+            if all(each.said.certificate_is_automatic for each, _ in left)
+            else ""
+        )
+        yield "ok", f"valid for {span(max(0, min(ns for _, ns in left)) / NS_PER_S)} or more{how}", ""
+    for each, left_ns in left:
+        advice = (
+            f"See {_LOG}."
+            if each.said.certificate_is_automatic
+            else "Replace it and reload the agent, or use `tls { auto = true }`."
+        )
+        if left_ns <= 0:
+            yield "critical", f"the certificate of {each.name} has expired", advice
+        elif left_ns < 14 * _DAY_NS and not each.said.certificate_is_automatic:
+            yield "warning", f"the certificate of {each.name} expires in {span(left_ns / NS_PER_S)}", advice
+    for each in facts.agents:
+        if each.said.http_problem:
+            yield "warning", f"{each.name}: {each.said.http_problem}", f"See {_LOG}."
+    if 0 < facts.ca_expires_ns < facts.now_ns + 180 * _DAY_NS:
+        yield (
+            "warning",
+            "the cluster's CA expires within six months",
+            "Run `encamp cluster ca -rotate`, and distribute the new one.",
+        )
+
+
+def _settings(facts: Facts) -> _Found:
+    servers = [each for each in facts.agents if each.is_server]
+    for each in servers[1:]:
+        ours, theirs = servers[0].said.settings, each.said.settings
+        keys = [
+            key
+            for key in ours.keys() | theirs.keys()
+            if ours.get(key) != theirs.get(key) and key not in _MAY_DIFFER
+        ]
+        if keys:
+            yield (
+                "warning",
+                f"{each.name} and {servers[0].name} differ in {_names(keys)}",
+                "Give all servers the same values, and restart them one at a time.",
+            )
+    if servers and "acl.enabled" not in servers[0].said.settings:
+        yield "note", "ACLs are off", "`encamp help acls` shows how to turn them on."
+    elif servers:
+        yield "ok", "ACLs are on, and the servers agree", ""
+
+
+def _backups(facts: Facts) -> _Found:
+    servers = [each for each in facts.agents if each.is_server]
+    if newest_ns := max((each.said.newest_snapshot_ns for each in servers), default=0):
+        yield "ok", f"the newest snapshot on a server is {facts.ago(newest_ns)}", ""
+    for each in servers:
+        if each.said.snapshot_problem:
+            yield "warning", f"{each.name} {each.said.snapshot_problem}", "Check that directory and its disk."
+    intervals = {each.name: each.snapshot_interval_ns for each in facts.targets if each.snapshot_interval_ns}
+    if servers and facts.has_leader and not intervals:
+        has_local = any(each.said.writes_snapshots for each in servers)
+        text = (
+            "no backup of the state is kept outside the servers"
+            if has_local
+            else "the cluster's state is not backed up"
+        )
+        yield (
+            "note" if has_local else "warning",
+            text,
+            "`encamp help backups` shows how to add a backup target.",
+        )
+    advice = "Check the target's storage and credentials; the leader's log has the details."
+    for row in facts.repositories:
+        if not row.volume_name and row.target in intervals:
+            yield _backup(
+                facts, f"the state in {row.target}", row, row.newest_ns + 2 * intervals[row.target], advice
+            )
+    yield from _volume_backups(facts)
+
+
+def _volume_backups(facts: Facts) -> _Found:
+    rows = {
+        (each.target, each.namespace, each.volume_name): each
+        for each in sorted(facts.repositories, key=lambda each: each.newest_ns)
+    }
+    own = {(each.target, each.volume_id): each for each in facts.repositories}
+    without, waiting, current = [], [], 0
+    for each in (each for each in facts.volumes if not (each.copy_of or each.superseded_by)):
+        if (policy := each.backup) is None or not policy.cron:
+            without.append(each.name)
+        elif row := own.get((policy.target, each.id)) or rows.get((policy.target, each.namespace, each.name)):
+            due_ns = next_launch_ns(
+                PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone), row.newest_ns
+            )
+            found = _backup(
+                facts,
+                f"the volume {each.name}",
+                row,
+                due_ns,
+                f"`encamp volume backup {each.name}` tries again.",
+            )
+            current += found[0] == "ok"
+            yield from [found] if found[0] != "ok" else ()
+        else:
+            waiting.append(each.name)
+    if current:
+        yield "ok", f"{many(current, 'volume')} backed up on schedule", ""
+    if waiting:
+        yield (
+            "note",
+            f"volumes without a backup so far: {_names(waiting)}",
+            "`encamp volume backup VOLUME` takes one now.",
+        )
+    if without:
+        yield (
+            "note",
+            f"volumes without scheduled backups: {_names(without)}",
+            "`encamp help backups` shows the `backup` block.",
+        )
+
+
+def _backup(
+    facts: Facts, what: str, row: BackupRepository, due_ns: int, advice: str
+) -> tuple[Level, str, str]:
+    text = (
+        f"the newest backup of {what} is {facts.ago(row.newest_ns)}"
+        if row.newest_ns
+        else f"{what} has no backup yet"
+    )
+    if row.error:
+        return "warning", f"{text}; the last attempt has failed: {row.error}", advice
+    if row.newest_ns and 0 < due_ns < facts.now_ns - _HOUR_NS:
+        return "warning", f"{text}, and the next is overdue", advice
+    return "ok" if row.newest_ns else "note", text, ""
+
+
+def _drivers(facts: Facts) -> _Found:
+    ready = [each for each in facts.nodes if each.status == "ready"]
+    healthy = Counter(name for each in ready for name, driver in each.drivers.items() if driver.healthy)
+    if healthy:
+        yield (
+            "ok",
+            ", ".join(f"{name} on {many(count, 'node')}" for name, count in sorted(healthy.items())),
+            "",
+        )
+    broken: dict[str, list[str]] = {}
+    for each in ready:
+        for name, driver in each.drivers.items():
+            if driver.detected and not driver.healthy:
+                broken.setdefault(name, []).append(each.name)
+    for name, names in sorted(broken.items()):
+        yield (
+            "warning",
+            f"{name} is unhealthy on {_names(names)}",
+            "`encamp node status -verbose NODE` says why.",
+        )
+    if names := [each.name for each in ready if not any(driver.detected for driver in each.drivers.values())]:
+        yield (
+            "warning",
+            f"no driver can run tasks on {_names(names)}",
+            "Install Docker or runc there, or enable raw_exec.",
+        )
+
+
+_MAY_DIFFER = ("server.retry_join_wan", "http.hosts", "http.networks", "http.origins", "tls.auto_ttl")
+_RULES: dict[str, Callable[[Facts], _Found]] = {
+    "Quorum": _quorum,
+    "Nodes": _nodes,
+    "Versions": _versions,
+    "Clocks": _clocks,
+    "Ports": _ports,
+    "Disks": _disks,
+    "Certificates": _certificates,
+    "Settings": _settings,
+    "Backups": _backups,
+    "Drivers": _drivers,
+}

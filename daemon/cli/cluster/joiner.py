@@ -1,0 +1,156 @@
+"""The joining machine's side of a join token: it verifies the cluster, checks that it fits, and gets its keys."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import select
+import time
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any, TypeVar
+
+import encamp
+from daemon.agent.advertise import advertised
+from daemon.api.joining import JOIN_CHECK, JoinOffer
+from daemon.api.operation import Operation
+from daemon.cli.cluster.configure import listening
+from daemon.cli.text import span
+from daemon.config.settings import AgentConfig
+from daemon.model.armor import unarmor
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import (
+    Conflict,
+    DeadlineExceeded,
+    InvalidInput,
+    NotLeader,
+    PermissionDenied,
+    Unavailable,
+)
+from daemon.model.join_token import PREFIX, JoinTicket
+from daemon.model.levels import LEVEL
+from daemon.rpc.address import Address, parse_address
+from daemon.rpc.keys import KEY_BYTES
+from daemon.rpc.probe import unreachable
+from daemon.rpc.sync_client import Connection
+from daemon.rpc.transport.curve import Credentials, public_key
+from daemon.rpc.transport.handshake import is_unconfirmed
+from daemon.rpc.transport.tcp_dealer import TcpDealer
+
+A = TypeVar("A")
+#: certificates and tokens allow for no more.
+SKEW_MAX_S = 60
+_CONNECT_S, _CALL_S = 3.0, 15.0
+#: an election is over by then.
+_RETRY_S = 6.0
+
+
+def read_ticket(text: str) -> JoinTicket:
+    """Raises: InvalidInput."""
+    ticket = unarmor(PREFIX, text, JoinTicket, "join token")
+    if {parse_address(each).transport for each in ticket.servers} != {"tcp"} or set(
+        map(len, ticket.server_keys)
+    ) != {KEY_BYTES}:
+        raise InvalidInput("the join token names no server; create another with `encamp cluster token`")
+    return ticket
+
+
+class Joiner:
+    """Calls the servers of a token with the private key `key`, by default a new one."""
+
+    def __init__(self, ticket: JoinTicket, key: bytes = b"") -> None:
+        self.ticket = ticket
+        self.key = key or secrets.token_bytes(KEY_BYTES)
+        self.public = public_key(self.key)
+        #: the one that has responded last comes first.
+        self.addresses = list(map(parse_address, ticket.servers))
+
+    def present(self, operation: Operation[Any, A], **fields: Any) -> A:
+        """Make a request with the token's secret."""
+        return self.call(operation, key=self.public, id=self.ticket.id, secret=self.ticket.secret, **fields)
+
+    def call(self, operation: Operation[Any, A], **fields: Any) -> A:
+        """The handshake fails before anything is sent, unless the server has the key that the token names.
+
+        Raises: the server's refusal; Unavailable.
+        """
+        servers = tuple(each.hex() for each in self.ticket.server_keys)
+        credentials = Credentials(secret=self.key, public=self.public, servers=servers)
+        reasons: dict[Address, str] = {}
+        until, may_recover = time.monotonic() + _RETRY_S, True
+        while may_recover and time.monotonic() < until:
+            time.sleep(0.5 * bool(reasons))
+            may_recover = False
+            for address in self.addresses:
+                try:
+                    dealer = TcpDealer(address, credentials, _CONNECT_S)
+                except Unavailable:
+                    reasons[address] = (
+                        "no connection; check that the server runs, and that no firewall closes this port"
+                    )
+                    continue
+                except PermissionDenied as error:
+                    if not is_unconfirmed(error):
+                        raise
+                    reasons[address] = (
+                        "it belongs to another cluster, or has a new key; the token was not sent"
+                    )
+                    continue
+                try:
+                    with closing(Connection(address, dealer)) as connection:
+                        response = connection.call(operation, operation.request(**fields), timeout_s=_CALL_S)
+                except (Unavailable, NotLeader, DeadlineExceeded) as error:
+                    reasons[address], may_recover = error.message, True
+                else:
+                    self.addresses.sort(key=address.__ne__)
+                    return response
+        lines = (f"{address.target}: {why}" for address, why in reasons.items())
+        raise Unavailable("\n".join(["no server of the token can be used:", *lines]))
+
+    def offer(self) -> JoinOffer:
+        """Raises: Conflict, if this machine does not fit."""
+        offer = self.present(JOIN_CHECK)
+        _refuse(misfits(offer, LEVEL, encamp.__version__, time.time_ns()))
+        return offer
+
+    def check_ports(self, config: AgentConfig) -> None:
+        """A server that others cannot reach would cost the cluster its quorum. Raises: Conflict."""
+        own = {
+            name: advertised(config, name, getattr(config.ports, name)) for name in ("rpc", "serf", "raft")
+        }
+        with listening(config) as udp:
+            offer = self.present(JOIN_CHECK, listeners=tuple(own.values()), udp_listener=own["serf"])
+            has_udp = bool(select.select([udp], [], [], 1.0)[0])
+        closed = asyncio.run(unreachable([each for server in offer.servers for each in server.listeners]))
+        found = [
+            f"the leader cannot connect to this machine at {at}: {why}"
+            for at, why in offer.unreachable.items()
+        ]
+        found += [] if has_udp else [f"no UDP datagram of the leader arrives at {own['serf']}"]
+        found += [f"this machine cannot connect to the server at {at}: {why}" for at, why in closed.items()]
+        _refuse(
+            found
+            and [*found, "open these ports between the servers, or choose another address with -advertise"]
+        )
+
+
+def misfits(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[str]:
+    """Why a machine with this feature level, version and time may not join. Pure."""
+    found, servers = [], [each.server for each in offer.servers]
+    newest = max(servers, key=lambda each: each.feature_level)
+    if level > newest.feature_level or (offer.role == "server" and level < offer.feature_level):
+        advice = "install that version here" + (
+            ", or upgrade the servers first" if level > newest.feature_level else ""
+        )
+        found.append(f"it has version {version} of encamp, and the cluster has {newest.version}; {advice}")
+    if abs(ahead_s := (wall_ns - offer.wall_ns) / NS_PER_S) > SKEW_MAX_S:
+        way = "ahead of" if ahead_s > 0 else "behind"
+        found.append(
+            f"its clock is {span(abs(ahead_s))} {way} the leader's; correct the wrong one: `timedatectl set-ntp true`"
+        )
+    return found
+
+
+def _refuse(reasons: Sequence[str]) -> None:
+    if reasons:
+        raise Conflict("\n".join(["this machine cannot join; the token was not used up:", *reasons]))

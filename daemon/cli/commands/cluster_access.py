@@ -1,0 +1,206 @@
+"""`encamp cluster token`, `invite` and `ca`: what machines and people need to enter a cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import click
+
+from daemon.api import acl, https, joining
+from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER
+from daemon.cli import contexts
+from daemon.cli.durations import DURATION
+from daemon.cli.failover import siblings
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.text import Cell, Report, clean, iso, span, table
+from daemon.cli.with_session import with_session
+from daemon.model.acl import MANAGEMENT, Link, Token
+from daemon.model.addresses import is_loopback
+from daemon.model.armor import armor
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.join_token import PREFIX, JoinToken
+
+
+@command(
+    "token",
+    example=(
+        "encamp cluster token -role server\nencamp cluster token -pool gpu -ttl 24h -uses 10\nencamp cluster "
+        "token -list"
+    ),
+)
+@option("-role", type=click.Choice(["node", "server"]), help="What the machine becomes. Default: node.")
+@option("-pool", metavar="POOL", help="The only node pool that it can join. Default: default.")
+@option("-ttl", "ttl_s", type=DURATION, help="How long the token is valid. Default: 1h.")
+@option(
+    "-uses",
+    type=click.IntRange(1, 10**6),
+    metavar="N",
+    help="How many machines may join. Default: one server, or any number of nodes.",
+)
+@option("-list", "lists", is_flag=True, help="List the tokens instead.")
+@option("-revoke", metavar="ID|TOKEN", help="Revoke a token instead. Machines that have joined stay.")
+@json_option
+@with_session
+def token(
+    session: Session,
+    role: str | None,
+    pool: str | None,
+    ttl_s: float | None,
+    uses: int | None,
+    lists: bool,
+    revoke: str | None,
+    as_json: bool,
+) -> None:
+    """Create a join token, and print the command that adds a machine with it.
+
+    Needs a management token, or root on a server. A server's token yields the cluster key, so treat it like that key.
+    """
+    if sum((lists, revoke is not None, (role, pool, ttl_s, uses) != (None,) * 4)) > 1:
+        raise InvalidInput(
+            "-list and -revoke cannot be combined with each other, or with the options of a new token"
+        )
+    if lists:
+        session.show(session.call(joining.JOIN_TOKEN_LIST).join_tokens, _token_list, as_json=as_json)
+    elif revoke is not None:
+        from daemon.cli.cluster.joiner import read_ticket
+
+        id_ = read_ticket(revoke).id if revoke.startswith(PREFIX) else revoke
+        session.call(joining.JOIN_TOKEN_REVOKE, id=id_)
+        session.show({"ID": id_}, f"Revoked the join token {id_}", as_json=as_json)
+    else:
+        role, ttl_s = role or "node", 3600.0 if ttl_s is None else ttl_s
+        made = session.call(
+            joining.JOIN_TOKEN_CREATE,
+            role=role,
+            node_pool=pool or "default",
+            ttl_ns=_ns(ttl_s),
+            max_uses=uses or 0,
+        )
+        if not as_json:
+            session.console.note(
+                f"Run this as root on the new {role} within {span(ttl_s)} (token {made.join_token.id}):"
+            )
+        session.show(made, f"encamp cluster join {made.text}", as_json=as_json)
+
+
+def _token_list(tokens: Sequence[JoinToken]) -> Report:
+    rows: list[list[Cell]] = [
+        [
+            each.id,
+            each.role,
+            each.node_pool,
+            f"{each.uses} of {each.max_uses}" if each.max_uses else str(each.uses),
+            iso(each.expires_ns),
+            each.status(time.time_ns()),
+            clean(each.created_by),
+        ]
+        for each in tokens
+    ]
+    return (
+        table(["ID", "Role", "Pool", "Uses", "Expires", "Status", "Created By"], rows)
+        if rows
+        else ["No join tokens"]
+    )
+
+
+def _ns(seconds: float) -> int:
+    return round(min(seconds, 1e9) * NS_PER_S)
+
+
+@command("invite", example="encamp cluster invite alice -policy web\nencamp cluster invite me -management")
+@click.argument("name")
+@option(
+    "-policy", "policies", multiple=True, metavar="NAME", help="An ACL policy of the user. Can be repeated."
+)
+@option("-role", "roles", multiple=True, metavar="NAME", help="An ACL role of the user. Can be repeated.")
+@option("-management", is_flag=True, help="Give the user all rights.")
+@option("-ttl", "ttl_s", type=DURATION, help="Let the user's token expire after this time. Default: never.")
+@option(
+    "-url",
+    "urls",
+    multiple=True,
+    metavar="URL",
+    help="Where the user reaches a server, if not at its own address. Can be repeated.",
+)
+@json_option
+@with_session
+def invite(
+    session: Session,
+    name: str,
+    policies: tuple[str, ...],
+    roles: tuple[str, ...],
+    management: bool,
+    ttl_s: float | None,
+    urls: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Create an ACL token for a user, and print the command that gives them a context with it.
+
+    The context has the addresses of all servers, the cluster's CA, and the -namespace of this command.
+    """
+    if management == bool(policies or roles):
+        raise InvalidInput("say what the user may do: give -policy or -role, or else -management")
+    for policy in policies:
+        session.call(acl.POLICY_GET, name=policy)
+    agent, tls = session.call(AGENT_SELF), session.settings.tls
+    if agent.config["tls"].get("auto"):
+        ca, server_name = _root(session), https.SERVER_NAME
+    else:
+        ca, server_name = (
+            Path(tls["ca-cert"]).read_text() if "ca-cert" in tls else "",
+            tls.get("tls-server-name", ""),
+        )
+    if not urls:
+        own = next(iter(session.call(AGENT_HEALTH).api_urls), "")
+        is_hidden = is_loopback(urlsplit(own).hostname or "") and not is_loopback(agent.config["bind_addr"])
+        if not (agent.server and own.startswith("https://")) or is_hidden:
+            raise InvalidInput(
+                "this agent is no server with HTTPS for other machines: give the servers `tls { auto = true }`, "
+                "http.address and http.networks, or name a proxy with -url"
+            )
+        urls = siblings(own, session.call(STATUS_LEADER).peers)
+    contexts.check_urls(urls)
+    wanted = Token(
+        name=name,
+        type=MANAGEMENT if management else "client",
+        policies=policies,
+        roles=tuple(Link(name=each) for each in roles),
+    )
+    made = session.call(
+        acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=0 if ttl_s is None else max(1, _ns(ttl_s))
+    ).token
+    text = armor(
+        contexts.INVITATION, contexts.Invitation(urls, made.secret_id, ca, server_name, session.namespace)
+    )
+    if not as_json:
+        session.console.note(
+            f"Send this line to {clean(name)} as you would a password. `encamp acl token delete "
+            f"{made.accessor_id}` revokes it."
+        )
+    session.show(
+        {"AccessorID": made.accessor_id, "Text": text}, f"encamp context import {text}", as_json=as_json
+    )
+
+
+@command("ca", example="encamp cluster ca > encamp-ca.pem")
+@option(
+    "-rotate", is_flag=True, help="Replace the CA first. Every context and browser then needs the new one."
+)
+@with_session
+def ca(session: Session, rotate: bool) -> None:
+    """Print the CA certificate with which browsers and other programs verify the agents' HTTPS."""
+    root = session.call(https.HTTPS_ROTATE).root if rotate else _root(session)
+    session.console.lines(root.splitlines())
+
+
+def _root(session: Session) -> str:
+    if root := session.call(https.HTTPS_ROOT).root:
+        return root
+    raise NotFound(
+        "the cluster has no CA for HTTPS; it creates one for the first agent with `tls { auto = true }`"
+    )

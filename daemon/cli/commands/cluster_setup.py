@@ -1,0 +1,334 @@
+"""`encamp cluster init` and `join`: one command turns a machine into a member of a secure cluster."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import click
+
+from daemon.agent.advertise import advertised
+from daemon.agent.keys import OWN_KEY
+from daemon.agent.roles import node_config
+from daemon.api import catalog as api
+from daemon.cli import connect, contexts
+from daemon.cli.cluster import configure
+from daemon.cli.cluster.configure import Choices
+from daemon.cli.cluster.joiner import Joiner, read_ticket
+from daemon.cli.cluster.machine import Machine, StartFailed, has_files, wait_until
+from daemon.cli.console import Console
+from daemon.cli.framework import command, option, settings_of
+from daemon.cli.session import Session
+from daemon.cli.settings import Settings, contexts_path
+from daemon.config.generated import MARK, SECURE
+from daemon.config.settings import AgentConfig
+from daemon.model.acl import MANAGEMENT, Token
+from daemon.model.armor import CHARS_MAX
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
+from daemon.node.identity import load_identity
+from daemon.rpc.cluster_key import derive, new_cluster_key
+from daemon.rpc.keys import Kind, key_text, read_keys
+from plugins.private import private_directory, replace_private_file
+
+#: from the start of the agent until the cluster knows it.
+_READY_S = 120.0
+
+
+def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    for each in (
+        option("-dir", "folder", type=click.Path(path_type=Path), metavar="DIR",
+               help="Write everything below DIR, and start the agent in the background instead of as a service."),
+        option("-raw-exec", is_flag=True, help="Enable the driver raw_exec, which runs programs without isolation."),
+        option("-server-only", is_flag=True, help="Run no tasks on this server, which then needs no privileges."),
+        option("-dc", "datacenter", default="", metavar="NAME", help="The datacenter. Default: the leader's, or dc1."),
+        option("-name", default="", metavar="NAME", help="The name of this machine. Default: its host name."),
+        option("-advertise", default="", metavar="IP", help="The address or interface at which others reach it."),
+    ):  # fmt: skip
+        function = each(function)
+    return function
+
+
+@command("init", example="sudo encamp cluster init\nencamp cluster init -dir ~/cluster -advertise 10.0.0.1")
+@_machine_options
+@click.pass_context
+def init(ctx: click.Context, /, folder: Path | None, **options: Any) -> None:
+    """Make this machine the first server of a new cluster, with ACLs, HTTPS, an audit log and hourly snapshots.
+
+    Writes the cluster key, the configuration and the systemd units, starts the agent, and saves a context with a
+    management token. An existing cluster.key in the configuration's folder is used. Running it again changes nothing.
+    """
+    console, machine, choices = Console(settings_of(ctx).color), Machine(folder), _choices(options)
+    with machine.locked():
+        if (config := configure.existing(machine)) is None:
+            given = {"region": settings_of(ctx).region, "server.bootstrap_expect": 1, **SECURE}
+            interface = configure.own_interface(choices.advertise)
+            config = configure.configure(
+                machine, "init", configure.settings_of(machine, choices, interface, given, is_server=True)
+            )
+            with configure.listening(config):
+                machine.install(config)
+            if not Path(config.key_file).exists():
+                machine.create(Path(config.key_file), key_text(Kind.CLUSTER, new_cluster_key()) + "\n")
+            _first_start(machine, config)
+        elif not (
+            machine.config_file.exists() and machine.config_file.read_text().startswith(f"{MARK} init")
+        ):
+            raise Conflict(
+                f"this machine already has an agent, configured in {machine.config_dir}; nothing was changed. "
+                "`encamp cluster token` on a server adds machines to its cluster"
+            )
+        elif machine.is_unfinished:
+            machine.start(config)
+        elif not has_files(Path(config.data_dir, "server")):
+            raise Conflict(
+                f"the data of this server is missing from {config.data_dir}; {_anew(machine, config)}"
+            )
+        else:
+            _unchanged(console, machine, config, choices, "This machine has created its cluster already")
+            return
+        with _ready(console, machine, config) as session:
+            report = _open_cluster(session, machine, config)
+        text = machine.config_file.read_text().replace("bootstrap_expect = 1", "bootstrap_expect = 0")
+        replace_private_file(machine.config_file, text.encode(), sync=True)
+        machine.config_file.chmod(0o644)
+        machine.finish()
+    console.lines(report)
+
+
+def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> list[str]:
+    """Create the first tokens and the context. Returns what the user must know."""
+    root = wait_until(lambda: session.call(api.HTTPS_ROOT).root, _READY_S) if config.tls.auto else ""
+    try:
+        secret = session.call(api.ACL_BOOTSTRAP).token.secret_id
+    except InvalidInput:
+        # an interrupted run has had the first token
+        token = Token(name="cluster init", type=MANAGEMENT, global_=True)
+        secret = session.call(api.TOKEN_PUT, acl_token=token).token.secret_id
+    url = session.call(api.AGENT_HEALTH).api_urls[0]
+    invitation = contexts.Invitation(
+        (url,), secret, ca=root or "", server_name=api.SERVER_NAME if root else ""
+    )
+    # not made current: the socket works without a quorum, and after a restore has replaced the token
+    name = contexts.add(contexts_path(os.environ), "admin", invitation)
+    return [
+        f"The cluster is running, with {config.name} as its first server. Configuration: {machine.config_file}",
+        *machine.agent_hint(config),
+        "",
+        f"Keep a copy of the cluster key, {config.key_file}, on another machine: backups are useless without it.",
+        "",
+        "To add a node, run this on it within an hour:",
+        f"    encamp cluster join {session.call(api.JOIN_TOKEN_CREATE).text}",
+        "To add a server, run `encamp cluster token -role server` here; to add a user, `encamp cluster invite`.",
+        "",
+        f"Sign in to the web UI within ten minutes (`encamp ui -context {name}` makes another link):",
+        f"    {url}/ui/?ott={session.call(api.ONE_TIME_CREATE, token=secret).one_time_secret_id}",
+        "Your browser warns until it trusts the certificate that `encamp cluster ca` prints.",
+    ]
+
+
+@command("join", example="sudo encamp cluster join encamp-token-...\nsudo encamp cluster join - < token.txt")
+@click.argument("text", metavar="TOKEN")
+@_machine_options
+@click.pass_context
+def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) -> None:
+    """Add this machine to a cluster, as the node or server that TOKEN is for. `-` reads the token from stdin.
+
+    First checks the cluster's identity, the version, the clock and the ports. A join that fails leaves the machine as
+    it was. Running it again changes nothing, unless the cluster no longer accepts the key of this node.
+    """
+    joiner = Joiner(read_ticket(sys.stdin.read(CHARS_MAX) if text == "-" else text))
+    console, machine, choices = Console(settings_of(ctx).color), Machine(folder), _choices(options)
+    with machine.locked():
+        if (config := configure.existing(machine)) is None:
+            config = _prepare(console, machine, choices, joiner)
+            _first_start(machine, config, joiner)
+        elif _must_enrol_again(machine, config, joiner):
+            if (pool := joiner.offer().node_pool) != config.client.node_pool:
+                raise Conflict(
+                    f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
+                )
+            _redeem(joiner, config)
+            machine.stop(config)
+            machine.start(config)
+        elif machine.is_unfinished:
+            machine.start(config)
+        else:
+            _unchanged(console, machine, config, choices, "This machine has joined the cluster already")
+            return
+        with _ready(console, machine, config) as session:
+            count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
+        machine.finish()
+    role = "a server" if count else f"a node in the pool {config.client.node_pool}"
+    console.line(f"{config.name} has joined the cluster as {role}. Configuration: {machine.config_file}")
+    console.lines(machine.agent_hint(config))
+    if count:
+        console.line("It becomes a voter after ten healthy seconds; `encamp cluster status` shows that.")
+    if count == 2:
+        console.warn("add a third server soon: with two, the failure of either stops all changes")
+
+
+def _choices(options: dict[str, Any]) -> Choices:
+    if options["server_only"] and options["raw_exec"]:
+        raise InvalidInput("-raw-exec has no effect with -server-only; leave one of them out")
+    return Choices(**options)
+
+
+def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joiner) -> AgentConfig:
+    """All but the start. The token is used last, so that it stays valid if anything else fails."""
+    offer = joiner.offer()
+    is_server, name = offer.role == "server", choices.name or socket.gethostname()
+    if choices.server_only and not is_server:
+        raise InvalidInput(
+            "-server-only needs a token of `encamp cluster token -role server`; this one is for nodes"
+        )
+    if is_server and any(each.listeners and each.server.name == name for each in offer.servers):
+        console.warn(f"another server is also named {name}; change `name` in {machine.config_file}")
+    given = {
+        "region": offer.region,
+        "datacenter": offer.datacenter,
+        "client.node_pool": offer.node_pool,
+        "server.retry_join" if is_server else "client.servers": sorted(
+            each.server.rpc_address for each in offer.servers
+        ),
+        **offer.settings,
+    }
+    interface = configure.own_interface(choices.advertise, joiner.addresses[0].host)
+    config = configure.configure(
+        machine, "join", configure.settings_of(machine, choices, interface, given, is_server=is_server)
+    )
+    if Path(config.key_file).exists() and not _is_same_cluster(config, joiner):
+        raise Conflict(
+            f"{config.key_file} belongs to another cluster, and keys are never overwritten; move it away"
+        )
+    if is_server:
+        joiner.check_ports(config)
+    machine.install(config)
+    keys = _redeem(joiner, config)
+    if not Path(config.key_file).exists():
+        machine.create(Path(config.key_file), keys.key_file)
+    for file, content in keys.keyrings.items():
+        machine.create(Path(config.data_dir, Path(file).name), content)
+    for block in offer.not_copied:
+        console.warn(
+            f"the leader's `{block}` block was not copied; add one for this machine to {machine.config_file}"
+        )
+    return config
+
+
+def _redeem(joiner: Joiner, config: AgentConfig) -> api.JoinRedeemResponse:
+    if config.server.enabled:
+        return joiner.present(api.JOIN_REDEEM, name=config.name)
+    state = node_config(config, Path(config.data_dir)).state_path
+    private_directory(state)
+    node = load_identity(state)
+    replace_private_file(
+        Path(config.data_dir, OWN_KEY), f"{key_text(Kind.AGENT, joiner.key)}\n".encode(), sync=True
+    )
+    return joiner.present(api.JOIN_REDEEM, name=config.name, node_id=node.node_id, node_secret=node.secret_id)
+
+
+def _is_same_cluster(config: AgentConfig, joiner: Joiner) -> bool:
+    if not config.key_file:
+        return False
+    keys = read_keys(Path(config.key_file))
+    ours = map(bytes.fromhex, derive(keys.cluster).credentials.servers) if keys.cluster else keys.server
+    return not set(ours).isdisjoint(joiner.ticket.server_keys)
+
+
+def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> bool:
+    """Whether this is a node of the token's cluster whose key was revoked or lost. Raises: Conflict."""
+    role = "server" if config.server.enabled else "node"
+    if not (is_same := _is_same_cluster(config, joiner)) or role != joiner.ticket.role:
+        what = f"this cluster, and the token is for a {joiner.ticket.role}" if is_same else "another cluster"
+        raise Conflict(f"this machine is a {role} of {what}; {_anew(machine, config)}")
+    if role == "server":
+        if not (
+            machine.is_unfinished
+            or (has_files(Path(config.data_dir, "server")) and _member_ids(config, joiner))
+        ):
+            raise Conflict(
+                f"this server was removed from the cluster, or has lost its data; {_anew(machine, config)}"
+            )
+        return False
+    with suppress(PermissionDenied, FileNotFoundError):
+        own = Joiner(joiner.ticket, *read_keys(Path(config.data_dir, OWN_KEY)).agent[:1])
+        node = load_identity(node_config(config, Path(config.data_dir)).state_path)
+        own.call(api.KEY_ENROL, key=own.public, node_id=node.node_id)
+        return False
+    return True
+
+
+def _anew(machine: Machine, config: AgentConfig) -> str:
+    return (
+        f"nothing was changed. To start anew, drain and stop the agent, and move {machine.config_dir} and "
+        f"{config.data_dir} away"
+    )
+
+
+def _as_server(config: AgentConfig, joiner: Joiner) -> Joiner:
+    """Calls with the operator's key that follows from the cluster key."""
+    return Joiner(
+        joiner.ticket, next(iter(derive(read_keys(Path(config.key_file)).cluster).operators.values()))
+    )
+
+
+def _member_ids(config: AgentConfig, joiner: Joiner) -> list[str]:
+    """The members of the cluster that have this server's address."""
+    members = _as_server(config, joiner).call(api.SERVER_MEMBERS).servers
+    return [each.id for each in members if each.address == advertised(config, "rpc", config.ports.rpc)]
+
+
+def _first_start(machine: Machine, config: AgentConfig, joiner: Joiner | None = None) -> None:
+    """Undo the setup if the agent exits, unless it has got allocations, or the cluster cannot remove its server."""
+    try:
+        machine.start(config)
+    except StartFailed:
+        if has_files(node_config(config, Path(config.data_dir)).alloc_path):
+            raise
+        if joiner is not None and config.server.enabled:
+            for each in _member_ids(config, joiner):
+                _as_server(config, joiner).call(api.RAFT_REMOVE_PEER, id=each)
+        machine.undo()
+        raise
+
+
+@contextmanager
+def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[Session]:
+    """A session on the agent's socket, once the cluster knows all its roles. Raises: Unavailable."""
+    settings = Settings(f"ipc://{machine.socket(config)}")
+    connection = connect.open_to(settings.address, settings)
+    session = Session(connection, settings, console)
+
+    def is_ready() -> bool:
+        agent = session.call(api.AGENT_HEALTH)
+        if not agent.client or (agent.server and not agent.has_leader):
+            return agent.has_leader
+        node = session.call(api.NODE_GET, id=agent.node_id).node
+        if node.status == "ready" and not any(each.healthy for each in node.drivers.values()):
+            console.warn(
+                f"no driver can run tasks here: install Docker or runc, or enable raw_exec in {machine.config_file}"
+            )
+        return node.status == "ready"
+
+    try:
+        if not wait_until(is_ready, _READY_S):
+            raise Unavailable(
+                f"the agent runs, but is not ready yet; see {machine.log_hint}, and run this command again to resume"
+            )
+        yield session
+    finally:
+        connection.close()
+
+
+def _unchanged(console: Console, machine: Machine, config: AgentConfig, choices: Choices, what: str) -> None:
+    hint = (
+        f" Options apply only to the first run; edit {machine.config_file}."
+        if any(vars(choices).values())
+        else ""
+    )
+    console.lines([f"{what}; nothing was changed.{hint}", *machine.agent_hint(config)])

@@ -1,0 +1,99 @@
+"""`encamp cluster status`: gathers the facts for the checks in daemon/cli/cluster/findings.py."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from daemon.api.autopilot import SERVER_MEMBERS
+from daemon.api.backups import REPOSITORY_LIST, TARGET_LIST
+from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
+from daemon.api.https import HTTPS_ROOT
+from daemon.api.node_list import NODE_LIST
+from daemon.api.volumes import VOLUME_LIST
+from daemon.cli.cluster.findings import LEVELS, Examined, Facts, Finding, findings
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.text import Cell, Report, Styled, clean, table
+from daemon.cli.with_session import with_session
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
+
+#: without -all, nodes are examined in random order for this long.
+_NODES_S = 5.0
+_STYLES = {"ok": "green", "note": "", "warning": "yellow", "critical": "red"}
+_FAILURES = (Unavailable, NotLeader, DeadlineExceeded, NotFound)
+
+
+@command("status", example="encamp cluster status\nencamp cluster status -json")
+@option(
+    "-all", "everything", is_flag=True, help="Examine every node, and not only as many as respond in 5 s."
+)
+@json_option
+@with_session
+def status(session: Session, everything: bool, as_json: bool) -> int:
+    """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups and drivers.
+
+    Each finding says what to do. The exit code is 2 if there is a warning or a critical finding.
+    """
+    found = findings(_gather(session, everything=everything))
+    worst = max((each.level for each in found), key=LEVELS.index)
+    session.show({"Level": worst, "Findings": found}, _report(found), as_json=as_json)
+    return 2 if worst in LEVELS[2:] else 0
+
+
+def _gather(session: Session, *, everything: bool) -> Facts:
+    try:
+        facts = Facts(time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=False).servers)
+    except _FAILURES:
+        facts = Facts(
+            time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=True).servers, has_leader=False
+        )
+    for server in sorted(facts.servers, key=lambda each: not each.leader):
+        if server.status != "failed":
+            _examine(session, facts, server.id, server.name, is_server=True)
+    if not facts.has_leader:
+        return facts
+    facts.nodes = [each for page in session.pages(NODE_LIST) for each in page.nodes]
+    servers = {(each.name, each.address.rpartition(":")[0].strip("[]")) for each in facts.servers}
+    others = [
+        each for each in facts.nodes if each.status == "ready" and (each.name, each.address) not in servers
+    ]
+    until = time.monotonic() + _NODES_S
+    for node in random.sample(others, len(others)):
+        if everything or time.monotonic() < until:
+            _examine(session, facts, node.id, node.name, is_server=False)
+        else:
+            facts.skipped += 1
+    facts.volumes = [each for page in session.pages(VOLUME_LIST, namespace="*") for each in page.volumes]
+    # older servers have none of these
+    with suppress(Unavailable):
+        facts.ca_expires_ns = session.call(HTTPS_ROOT).root_expires_ns
+        facts.targets = session.call(TARGET_LIST).targets
+        facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
+    return facts
+
+
+def _examine(session: Session, facts: Facts, id_: str, name: str, *, is_server: bool) -> None:
+    try:
+        if is_server:
+            said = session.call(SERVER_DIAGNOSE, id=id_, allow_stale=not facts.has_leader)
+        else:
+            said = session.call(NODE_DIAGNOSE, id=id_, timeout_s=_NODES_S)
+    except _FAILURES as error:
+        facts.silent[name] = (
+            "it, or the leader, needs an upgrade" if error.details.get("too_old") else error.message
+        )
+    else:
+        facts.agents.append(Examined(name, is_server, said, (said.wall_ns - time.time_ns()) / NS_PER_S))
+
+
+def _report(found: Sequence[Finding]) -> Report:
+    rows: list[list[Cell]] = []
+    for each in found:
+        rows.append([each.check, Styled(each.level, _STYLES[each.level]), clean(each.text)])
+        if each.advice:
+            rows.append([" ", " ", Styled(clean(each.advice), "dim")])
+    return table(["Check", "Status", "Finding"], rows)

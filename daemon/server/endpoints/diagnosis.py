@@ -1,0 +1,36 @@
+"""Server.Diagnose: lets one server examine itself and its connections to the others."""
+
+from __future__ import annotations
+
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.model.base import decode, encode
+from daemon.model.errors import NotFound
+from daemon.rpc.dispatch import Call, Dispatcher, handles
+from daemon.rpc.probe import PROBE_S
+from daemon.server.cluster.directory import Directory
+from daemon.server.cluster.peers import Peers
+
+
+class DiagnosisEndpoints:
+    """The agent of each server has the handler that examines it."""
+
+    def __init__(self, own_id: str, directory: Directory, peers: Peers, dispatcher: Dispatcher) -> None:
+        self._own_id = own_id
+        self._directory = directory
+        self._peers = peers
+        self._dispatcher = dispatcher
+
+    @handles(api.SERVER_DIAGNOSE)
+    async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
+        """The diagnosis of the server with this id."""
+        servers = self._directory.all()
+        others = await self._peers.listeners(each for each in servers.values() if each.id != request.id)
+        asked = api.DiagnoseRequest(listeners=tuple(address for each in others for address in each.listeners))
+        if request.id == self._own_id:
+            body = await self._dispatcher.call(api.AGENT_DIAGNOSE.name, encode(asked), Caller(Role.LOCAL))
+            return decode(body, api.Diagnosis)
+        if request.id not in servers:
+            raise NotFound("server not found; `encamp server members -verbose` shows the ids")
+        connection = await self._peers.at(servers[request.id].rpc_address)
+        return await connection.call(api.AGENT_DIAGNOSE, asked, timeout_s=2 * PROBE_S)

@@ -1,0 +1,178 @@
+"""JoinToken.*: operators create tokens, and new machines check and redeem them.
+
+Theory: the stored token decides what a machine gets, never its request. A node gets no secret at all: its own key is
+enrolled for one pool.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import Role, refuse
+from daemon.model import join_token as tokens
+from daemon.model.armor import armor
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
+from daemon.rpc import probe
+from daemon.rpc.dispatch import Call, handles
+from daemon.rpc.keys import Kind, key_text
+from daemon.server.auth.keyring import Keyring
+from daemon.server.auth.node_secret import check_secret
+from daemon.server.cluster.peers import Peers
+from daemon.server.config import ServerConfig
+from daemon.server.context import ServerContext
+from daemon.server.endpoints.keys import checked_key, checked_name
+from daemon.server.queries import blocking
+from daemon.state.apply.join_tokens import refusal
+from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse
+
+_TTL_MAX_NS = 366 * 24 * 3600 * NS_PER_S
+_LISTENERS_MAX = 4
+_TABLE = "join_tokens"
+
+
+class JoinEndpoints:
+    """Handlers of JoinToken.*."""
+
+    def __init__(self, context: ServerContext, config: ServerConfig, keyring: Keyring, peers: Peers) -> None:
+        self._context = context
+        self._config = config
+        self._keyring = keyring
+        self._peers = peers
+
+    @handles(api.JOIN_TOKEN_CREATE)
+    async def create(self, request: api.JoinTokenCreateRequest, call: Call) -> api.JoinTokenResponse:
+        """Create a join token."""
+        context = self._context
+        if not 0 < request.ttl_ns <= _TTL_MAX_NS:
+            raise InvalidInput("the lifetime of a join token must be positive, and at most a year")
+        limit = tokens.SERVER_USES_MAX if request.role == "server" else 1_000_000
+        if not 0 <= request.max_uses <= limit:
+            raise InvalidInput(f"a token for {request.role}s has 1 to {limit} uses")
+        self._require_pool(request.node_pool)
+        keys = tuple(map(bytes.fromhex, self._keyring.servers()))
+        # neither an operator's key nor open access may lead to the cluster key
+        if not (call.bearer.kind == "token" if call.bearer else call.caller.role is Role.LOCAL):
+            refuse(
+                call.operation.name, "it needs a management token; or run the command on a server, as root"
+            )
+        addresses = tuple(sorted(filter(None, (each.rpc_address for each in context.state.servers()))))
+        ticket = JoinTicket(request.role, addresses, keys, context.ids.secret(tokens.SECRET_BYTES))
+        token = JoinToken(
+            id=ticket.id,
+            role=request.role,
+            node_pool=request.node_pool,
+            secret_hash=hash_secret(ticket.secret),
+            expires_ns=context.clock.wall_ns() + request.ttl_ns,
+            max_uses=request.max_uses or int(request.role == "server"),
+            created_by=context.who(call),
+        )
+        changes = await context.propose(
+            JoinTokenPut(time_ns=context.clock.now_ns(), wall_ns=context.clock.wall_ns(), token=token)
+        )
+        return api.JoinTokenResponse(
+            index=changes.index, join_token=_shown(token), text=armor(tokens.PREFIX, ticket)
+        )
+
+    @handles(api.JOIN_TOKEN_LIST)
+    async def list(self, request: api.Query, call: Call) -> api.JoinTokenListResponse:
+        """The join tokens, without their secrets."""
+        state = self._context.state
+
+        def read() -> api.JoinTokenListResponse:
+            rows = sorted(state.table(_TABLE).values(), key=lambda each: each.create_index)
+            return api.JoinTokenListResponse(
+                index=max(1, state.table_index("keys")),
+                join_tokens=tuple(_shown(each) for each in rows if each.id.startswith(request.prefix)),
+            )
+
+        return await blocking(self._context, request, read, "keys")
+
+    @handles(api.JOIN_TOKEN_REVOKE)
+    async def revoke(self, request: api.JoinTokenRevokeRequest, call: Call) -> api.Empty:
+        """Revoke a join token."""
+        command = JoinTokenRevoke(time_ns=self._context.clock.now_ns(), id=request.id[:13])
+        return api.Empty(index=(await self._context.propose(command)).index)
+
+    @handles(api.JOIN_CHECK)
+    async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:
+        """Describe the cluster to a machine with a valid token."""
+        token, state, config = self._valid(request), self._context.state, self._config
+        offer = api.JoinOffer(
+            index=state.index,
+            role=token.role,
+            node_pool=token.node_pool,
+            region=config.region,
+            datacenter=config.datacenter,
+            feature_level=state.feature_level,
+            wall_ns=0,
+            servers=tuple(api.ServerPortList(server=each) for each in state.servers()),
+        )
+        if token.role == "server":
+            if request.udp_listener:
+                probe.send_datagrams(request.udp_listener)
+            offer = replace(
+                offer,
+                servers=await self._peers.listeners(state.servers()),
+                unreachable=await probe.unreachable(request.listeners[:_LISTENERS_MAX]),
+                settings=config.inherited,
+                not_copied=config.not_inherited,
+            )
+        return replace(offer, wall_ns=self._context.clock.wall_ns())
+
+    @handles(api.JOIN_REDEEM)
+    async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:
+        """Count a use, and return the machine's key file."""
+        context, token = self._context, self._valid(request)
+        if token.role == "node":
+            if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", request.node_id):
+                raise InvalidInput("the id of a node must be a UUID in lower case")
+            # otherwise a token could take over a node without a key, such as that of a server
+            with suppress(NotFound):
+                check_secret(context.state, request.node_id, request.node_secret)
+            keys = [key_text(Kind.SERVER, bytes.fromhex(each)) for each in self._keyring.servers()]
+        else:
+            keys = [key_text(Kind.CLUSTER, each) for each in self._keyring.secrets().keys]
+        folder = self._config.data_dir if token.role == "server" else None
+        keyrings = (
+            {each.name: each.read_text() for each in folder.parent.glob("gossip*.keyring")} if folder else {}
+        )
+        changes = await context.propose(
+            JoinTokenUse(
+                time_ns=context.clock.now_ns(),
+                wall_ns=context.clock.wall_ns(),
+                id=token.id,
+                key=checked_key(request.key),
+                node_id=request.node_id,
+                name=checked_name(request.name),
+            )
+        )
+        return api.JoinRedeemResponse(index=changes.index, key_file="\n".join([*keys, ""]), keyrings=keyrings)
+
+    def _valid(self, request: api.JoinCheckRequest | api.JoinRedeemRequest) -> JoinToken:
+        """Raises: PermissionDenied, NotFound."""
+        state = self._context.state
+        token: JoinToken | None = state.table(_TABLE).get(request.id)
+        if token is not None and not hmac.compare_digest(token.secret_hash, hash_secret(request.secret)):
+            token = None
+        if error := refusal(token, state.keys, request.key, self._context.clock.wall_ns()):
+            raise error
+        assert token is not None
+        self._require_pool(token.node_pool)
+        return token
+
+    def _require_pool(self, name: str) -> None:
+        if name == "all" or self._context.state.scopes.node_pool(name) is None:
+            raise NotFound(
+                f"there is no node pool {name[:130]!r} to join; `encamp node pool apply` creates one"
+            )
+
+
+def _shown(token: JoinToken) -> JoinToken:
+    return replace(token, secret_hash=b"", server_keys=())

@@ -1,0 +1,232 @@
+"""`cluster init`, `join`, `invite` and `status` on machines that share nothing but a network and pasted lines."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from contextlib import suppress
+
+import psutil
+import pytest
+
+from contrib.cluster import local
+from tests.released.sources import unpack
+from tests.support.harness import environment, wait_for
+from tests.support.jobs import service
+from tests.support.machines import network
+
+pytestmark = [pytest.mark.root, pytest.mark.timeout(400)]
+ENCAMP = (sys.executable, "-m", "daemon.cli.main")
+BATCH = service("once", type_="batch", args='["-c", "echo done"]')
+
+
+class Machine:
+    def __init__(self, net, folder, number):
+        self.net, self.name, self.ip = net, f"m{number}", f"10.46.0.{number}"
+        self.home = folder / self.name
+        self.home.mkdir()
+        self.dir = self.home / "e"
+        self.env = environment() | {"XDG_CONFIG_HOME": str(self.home), "MACHINES": str(folder)}
+
+    def shell(self, *words, code=0, stdin=None):
+        done = local.execute(
+            [*self.net.at(self.ip), *words], env=self.env, cwd=self.home, input=stdin, timeout=150
+        )
+        assert code in (None, done.returncode), done.stdout + done.stderr
+        return done.stderr + done.stdout if code != 0 else done.stdout
+
+    def run(self, *words, **more):
+        return self.shell(*ENCAMP, *words, **more)
+
+    def as_root(self, *words, **more):
+        """The machines share /run, so the socket must be named."""
+        return self.run("-address", f"ipc://{self.dir}/data/agent.sock", *words, **more)
+
+    def set_up(self, *words, **more):
+        return self.run("cluster", *words, "-dir", str(self.dir), "-name", self.name, "-raw-exec", **more)
+
+    def token(self, *words):
+        return self.as_root("cluster", "token", *words).split()[-1]
+
+    def add_settings(self, text):
+        (self.dir / "config").mkdir(parents=True)
+        (self.dir / "config/more.hcl").write_text(text)
+
+    def files(self):
+        return {each: each.read_bytes() for each in (self.dir / "config").iterdir()}
+
+    def agent(self):
+        return psutil.Process(int((self.dir / "data/agent.lock").read_text()))
+
+    def status(self):
+        return self.as_root("cluster", "status", code=None)
+
+
+@pytest.fixture
+def machines(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("m")
+    with network(*(f"10.46.0.{number}" for number in range(1, 5))) as net:
+        try:
+            yield [Machine(net, folder, number) for number in range(1, 5)]
+        finally:
+            for process in psutil.process_iter():
+                with suppress(psutil.Error):
+                    if process.environ().get("MACHINES") == str(folder) or f"{folder}/" in " ".join(
+                        process.cmdline()
+                    ):
+                        process.kill()
+            for mount in reversed(psutil.disk_partitions(all=True)):
+                if mount.mountpoint.startswith(f"{folder}/"):
+                    subprocess.run(["umount", "--lazy", mount.mountpoint], check=False)
+
+
+def test_three_servers_and_a_user_who_continues_when_one_dies(machines):
+    first, second, third, user = machines
+    said = first.set_up("init")
+    first.as_root("acl", "policy", "apply", "web", "-", stdin='namespace "default" { policy = "write" }')
+    user.run(*first.as_root("cluster", "invite", "alice", "-policy", "web").split()[1:])
+    for each in (second, third):
+        token = first.token("-role", "server")
+        assert "as a server" in each.set_up("join", token)
+    for each, words in ((first, ["init"]), (third, ["join", token])):
+        before = each.files(), each.agent()
+        assert "nothing was changed" in each.set_up(*words) and (each.files(), each.agent()) == before
+    assert "used up" in user.set_up("join", token, code=1) and not user.dir.exists()
+    assert first.as_root("operator", "audit").count("JoinToken.Redeem") == 2
+
+    (user.home / "ca.pem").write_text(first.as_root("cluster", "ca"))
+    curl = ("curl", "-sS", "--noproxy", "*", "--cacert", "ca.pem")
+    for path in ("status/leader", "agent/health", "regions", "services", "namespaces", "operator/ca"):
+        assert (
+            user.shell(*curl, "-o/dev/null", "-w%{http_code}", f"https://{second.ip}:4646/v1/{path}") == "403"
+        )
+    link = json.dumps({"OneTimeSecretID": re.search(r"ott=(\S+)", said)[1]})
+    assert "management" in first.shell(
+        *curl[:4], "-XPUT", "-d", link, "http://127.0.0.1:4646/v1/acl/token/onetime/exchange"
+    )
+    assert "ott=" in first.run("ui", "-show-url", "-context", "admin")
+
+    wait_for("three voters", lambda: "survives 1 more failure" in first.status(), 120, first.status)
+    # the invitation has named one server; this command learns of the others
+    user.run("job", "run", "-", stdin=BATCH)
+    assert "any of several servers" in user.run("node", "drain", "-enable", "-self", code=1)
+    first.net.cut(first.ip)
+    user.run("job", "run", "-detach", "-", stdin=BATCH.replace("once", "later"))
+    assert "later" in user.run("operator", "api", "/v1/jobs")
+    wait_for("the loss", lambda: "m1 does not respond" in second.status(), 60, second.status)
+    third.agent().kill()
+    wait_for("no quorum", lambda: "there is no leader" in second.status(), 60, second.status)
+
+
+def test_a_failed_join_names_its_cause_and_leaves_nothing(machines):
+    first, new, *_ = machines
+    first.set_up("init")
+    token = first.token("-role", "server")
+
+    def refusal(text=token):
+        said = new.set_up("join", text, code=1)
+        assert not new.dir.exists()
+        return said
+
+    for at, protocol, port in ((new, "tcp", 4650), (new, "udp", 4648), (first, "tcp", 4648)):
+        first.net.block(at.ip, protocol, port)
+    said = refusal()
+    assert f"machine at {new.ip}:4650" in said and "UDP" in said and f"server at {first.ip}:4648" in said
+    first.net.block(first.ip, "tcp", 4647)
+    assert "firewall" in refusal()
+    first.net.heal()
+    assert "has expired" in refusal(first.token("-ttl", "1ms")) and "incomplete" in refusal(token[:-2])
+    assert "0 of 1" in first.as_root("cluster", "token", "-list")
+
+    # the server role has begun to register when the node role fails
+    new.add_settings('client { state_dir = "/proc/none" }')
+    assert "/proc/none" in new.set_up("join", first.token("-role", "server"), code=1)
+    assert [each.name for each in new.dir.rglob("*")] == ["config", "more.hcl"]
+    assert "m2" not in first.as_root("server", "members")
+    shutil.rmtree(new.dir)
+
+    first.agent().kill()
+    (first.dir / "data").rename(first.home / "lost")
+    assert "is missing" in first.set_up("init", code=1)
+    assert "bootstrap_expect = 0" in (first.dir / "config/encamp.hcl").read_text()
+    first.dir = first.home / "other"
+    first.set_up("init")
+    assert "another cluster" in refusal()
+    assert "JoinToken.Check" not in first.as_root("operator", "audit")
+
+
+def test_a_node_has_no_reusable_secret_and_can_join_again_after_a_revocation(machines):
+    first, node, *_ = machines
+    token = re.search(r"encamp-token-\S+", first.set_up("init"))[0]
+    assert "in the pool default" in node.set_up("join", "-", stdin=token)
+    assert re.fullmatch(r"encamp-server-\S+\n", (node.dir / "config/node.key").read_text())
+    assert "nothing was changed" in node.set_up("join", token)
+    assert "token is for a server" in node.set_up("join", first.token("-role", "server"), code=1)
+    identity = (node.dir / "data/client/identity.json").read_text()
+    first.as_root("operator", "keys", "revoke", json.loads(identity)["node_id"])
+    first.as_root("cluster", "token", "-revoke", token)
+    assert "was revoked" in node.set_up("join", token, code=1)
+    assert "as a node" in node.set_up("join", first.token())
+    assert (node.dir / "data/client/identity.json").read_text() == identity
+    wait_for("both nodes", lambda: "2 nodes ready" in first.status(), 60, first.status)
+
+
+CLIENT = """
+import http.client, ssl, sys, time
+context, seen, until = ssl.create_default_context(cafile="ca.pem"), set(), time.monotonic() + 100
+while len(seen) < 4 and time.monotonic() < until:
+    connection = http.client.HTTPSConnection(sys.argv[1], 4646, context=context, timeout=30)
+    connection.request("GET", "/v1/acl/auth-methods")
+    seen.add(connection.sock.getpeercert()["serialNumber"])
+    assert connection.getresponse().status == 200
+    connection.close()
+    time.sleep(0.01)
+print(len(seen))
+"""
+
+
+def test_certificates_are_renewed_under_steady_requests_and_follow_a_new_ca(machines):
+    first, user, *_ = machines
+    first.add_settings('tls { auto_ttl = "12s" }')
+    first.set_up("init")
+    (user.home / "ca.pem").write_text(first.as_root("cluster", "ca"))
+    assert user.shell(sys.executable, "-c", CLIENT, first.ip) == "4\n"
+    first.as_root("cluster", "ca", "-rotate")
+    wait_for(
+        "the old CA to end",
+        lambda: "is not valid" in first.run("job", "status", "-context", "admin", code=None),
+    )
+    user.run("context", "import", "-", stdin=first.as_root("cluster", "invite", "me", "-management"))
+    assert "m1" in user.run("node", "status")
+
+
+def test_a_released_cluster_that_was_set_up_by_hand_is_upgraded_and_joined(machines, tmp_path):
+    first, server, node, _ = machines
+    released = unpack(tmp_path / "released", 3) or pytest.skip("this clone has no history")
+    first.run("operator", "keygen", "keys")
+    first.add_settings(
+        f'name = "m1"\nregion = "west"\ndata_dir = "{first.dir}/data"\nbind_addr = "{first.ip}"\n'
+        f'key_file = "{first.home}/keys/cluster.key"\nserver {{\nenabled = true\nheartbeat_grace = "1m"\n}}\n'
+    )
+
+    def start(**more):
+        words = [*first.net.at(first.ip), *ENCAMP, "agent", "-config", str(first.dir / "config")]
+        with (first.home / "log").open("a") as log:
+            agent = local.spawn(words, stdout=log, env=first.env | more, cwd=first.home)
+        wait_for("a leader", lambda: "1 of 1 voter" in first.status(), 60, first.status)
+        return agent
+
+    old = start(PYTHONPATH=str(released))
+    first.as_root("job", "run", "-detach", "-", stdin=BATCH)
+    assert "finish the upgrade" in first.as_root("cluster", "token", code=1)
+    old.terminate()
+    old.wait(60)
+    start()
+    assert "already has an agent" in first.set_up("init", code=1)
+    wait_for("the new level", lambda: "encamp-token-" in first.as_root("cluster", "token", code=None), 60)
+    node.set_up("join", first.token())
+    server.set_up("join", first.token("-role", "server"))
+    written = (server.dir / "config/encamp.hcl").read_text()
+    assert re.search('heartbeat_grace += "60s"', written) and not re.search(r"(?m)^(http|acl|tls) ", written)
+    wait_for("the waiting job", lambda: "done" in server.as_root("job", "logs", "once", code=None), 60)

@@ -1,0 +1,81 @@
+"""Each fault of an otherwise healthy cluster gives one finding, with advice."""
+
+import pytest
+
+from daemon.api.diagnosis import Diagnosis
+from daemon.api.node_list import NodeStub
+from daemon.cli.cluster.findings import Examined, Facts, findings
+from daemon.model.backup import BackupRepository, BackupTarget
+from daemon.model.node import DriverInfo
+from daemon.model.server import ServerHealth
+from daemon.model.volume import BackupPolicy, DynamicVolume
+
+DAY = 86400 * 10**9
+NOW = 20_000 * DAY
+SERVER = {"id": "s", "version": "1", "status": "alive", "voter": True, "healthy": True}
+NODE = {"status": "ready", "version": "1", "drivers": {"docker": DriverInfo(detected=True, healthy=True)}}
+AGENT = {
+    "wall_ns": NOW,
+    "disk_free_bytes": 50 << 30,
+    "disk_total_bytes": 100 << 30,
+    "certificate_expires_ns": NOW + 20 * DAY,
+    "settings": {"acl.enabled": True},
+}
+BACKUP = {"target": "t", "folder": "f", "snapshots": {"a": NOW}}
+
+
+def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **more):
+    facts = Facts(
+        NOW,
+        [ServerHealth(**SERVER), ServerHealth(**SERVER), ServerHealth(**SERVER | dict(server))],
+        nodes=[NodeStub(id="n", name="n", datacenter="", node_class="", node_pool="", **NODE | dict(node))],
+        agents=[
+            Examined("a", True, Diagnosis(**AGENT), 100),
+            Examined("b", True, Diagnosis(**AGENT | dict(agent)), ahead_s),
+        ],
+        targets=[BackupTarget(name="t", snapshot_interval_ns=DAY)],
+        repositories=[
+            BackupRepository(**BACKUP | dict(state)),
+            BackupRepository(volume_name="v", volume_id="v", **BACKUP | dict(volume)),
+        ],
+        volumes=[
+            DynamicVolume(id="v", name="v", node_id="n", backup=BackupPolicy(target="t", cron="@daily"))
+        ],
+        **more,
+    )
+    return [each for each in findings(facts) if each.level in ("warning", "critical")]
+
+
+@pytest.mark.parametrize(
+    ("fault", "check", "words"),
+    [
+        ({"has_leader": False}, "Quorum", "no leader"),
+        ({"server": {"healthy": False}}, "Quorum", "lags"),
+        ({"server": {"gossip": "failed"}}, "Ports", "gossip"),
+        ({"node": {"status": "down"}}, "Nodes", "down: n"),
+        ({"node": {"version": "2"}}, "Versions", "2 on n"),
+        ({"node": {"disk_problem": "full"}}, "Disks", "full"),
+        ({"node": {"drivers": {}}}, "Drivers", "no driver"),
+        ({"node": {"drivers": {"docker": DriverInfo(detected=True)}}}, "Drivers", "unhealthy"),
+        ({"silent": {"n": "timed out"}}, "Nodes", "timed out"),
+        ({"ahead_s": 90}, "Clocks", "behind a"),
+        ({"agent": {"unreachable": {"a:4650": "refused"}}}, "Ports", "a:4650"),
+        ({"agent": {"disk_free_bytes": 1 << 30}}, "Disks", "free"),
+        ({"agent": {"certificate_expires_ns": NOW + DAY}}, "Certificates", "expires in"),
+        (
+            {"agent": {"certificate_expires_ns": 1, "certificate_is_automatic": True}},
+            "Certificates",
+            "expired",
+        ),
+        ({"agent": {"http_problem": "no renewal"}}, "Certificates", "no renewal"),
+        ({"ca_expires_ns": NOW + DAY}, "Certificates", "CA"),
+        ({"agent": {"settings": {}}}, "Settings", "acl.enabled"),
+        ({"agent": {"snapshot_problem": "cannot write"}}, "Backups", "cannot write"),
+        ({"state": {"snapshots": {"a": NOW - 3 * DAY}}}, "Backups", "overdue"),
+        ({"volume": {"snapshots": {"a": NOW - 2 * DAY}}}, "Backups", "overdue"),
+        ({"volume": {"error": "no space"}}, "Backups", "no space"),
+    ],
+)
+def test_a_fault_is_found(fault, check, words):
+    [found] = problems(**fault)
+    assert found.check == check and words in found.text and found.advice and not problems()
