@@ -19,6 +19,7 @@ from daemon.config.settings import (
     HostNetworkSettings,
     Ports,
     ServerSettings,
+    TlsSettings,
 )
 from daemon.config.tables import LOG
 from daemon.fetch.addresses import networks_of
@@ -340,7 +341,7 @@ def _ineffective(config: AgentConfig, layers: Layers) -> Iterator[str]:
     """Settings that depend on another one. The blocks of a disabled role are fine: machines often share a file."""
     if not config.tls.http and (config.tls.cert_file or config.tls.verify_https_client):
         yield "the tls block has no effect without `http = true`: the API is served in plain HTTP"
-    if layers.get("tls", "auto_ttl") and not config.tls.auto:
+    if config.tls.auto_ttl_s != TlsSettings().auto_ttl_s and not config.tls.auto:
         yield "tls.auto_ttl has no effect without `auto = true`"
     for key in () if config.log.file else LOG.keys:
         is_rotation = key.name.startswith("log_rotate_")

@@ -341,3 +341,21 @@ def test_an_archive_passes_between_two_nodes(place):
             export.stdout.read(1)
             site.type("volume", "delete", "pg", fails="an export is in progress")
             assert len(export.stdout.read()) > 46 << 20
+
+
+@pytest.mark.long
+def test_a_failed_action_leaves_its_output_and_an_empty_volume_displaces_no_backup(place):
+    with running(place / "c", "127.0.146", nodes=1) as site:
+        site.deploy()
+        site.target(site.backups)
+        folder = Path(site.volume().host_path)
+        (folder / "dump.sql").mkdir()
+        site.backup_block('before = "dump"')
+        site.type("volume", "backup", "pg", fails="backup-action.log")
+        assert "dump.sql" in next(site.home().place.rglob("backup-action.log")).read_text()
+        site.type("job", "stop", json.loads(site.type("job", "status", "-json"))[0]["ID"])
+        site.backup_block("keep = { last = 1 }")
+        site.type("volume", "backup", "pg")
+        subprocess.run(["find", folder, "-mindepth", "1", "-delete"], check=True)
+        site.type("volume", "backup", "pg")
+        assert len(json.loads(site.type("volume", "backups", "-json", "pg"))[0]["Snapshots"]) == 2
