@@ -72,10 +72,14 @@ def load_keys(config: AgentConfig, data_dir: Path) -> AgentKeys:
             f"key_file {path} holds the cluster key, which is for servers only: use node.key here"
         )
     # a join token has enrolled the own key of a node without a join key
+    if keys.server and not (keys.join or keys.operator or (data_dir / OWN_KEY).exists()):
+        raise InvalidInput(
+            f"{data_dir / OWN_KEY} is missing, and {path} has no join key to enrol another: run `encamp cluster "
+            f"join` with a new token"
+        )
     if not keys.server or not (keys.join or (data_dir / OWN_KEY).exists()):
         raise InvalidInput(
-            f"key_file {path} lacks the server key or the join key, which a node needs: use node.key, or run "
-            f"`encamp cluster join` with a new token"
+            f"key_file {path} lacks the server key or the join key, which a node needs: use node.key"
         )
     return AgentKeys(
         credentials=_own(data_dir / OWN_KEY, keys),

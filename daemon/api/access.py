@@ -188,7 +188,8 @@ _ADVICE = {
     Role.HTTP: "only agents call it, and it is not available over HTTP",
     Role.GUEST: "this key has no rights of its own; it needs a token, and servers with `acl { enabled = true }`",
     Role.NODE: "a node's key is valid only for its node; commands need an operator's key: use the operator.key of "
-    "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file",
+    "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file; or run the "
+    "command on a server, or with an ACL token",
     Role.STRANGER: "this key is unknown; a node enrolls with the join key in its key_file",
 }
 

@@ -44,10 +44,11 @@ def _open_one(settings: Settings, address: str, timeout_s: float = 0.0) -> Conne
 
 @contextmanager
 def session(
-    settings: Settings, console: Console | None = None, *, is_typed: bool = True
+    settings: Settings, console: Console | None = None, *, is_typed: bool = True, without_token: bool = False
 ) -> Iterator[Session]:
     """Connect to the agent for one command. Prints which agent it is, if the user has several and named none."""
     settings.merge_environment(os.environ)
+    settings.token = "" if without_token else settings.token
     console = console or Console(settings.color)
     with console.patience("the agent to accept the connection"):
         connection = open_to(settings.address, settings)

@@ -130,7 +130,9 @@ def add(path: str, name: str, invitation: Invitation, *, replace: bool = False) 
     with editing(path) as found:
         names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
         chosen = next(
-            each for each in names if replace or found.contexts.get(each, context).token == context.token
+            each
+            for each in names
+            if replace or each not in found.contexts or found.contexts[each].token == context.token != ""
         )
         if invitation.server_name:
             context.tls["tls-server-name"] = invitation.server_name

@@ -44,6 +44,7 @@ def inherited(config: AgentConfig) -> dict[str, Any]:
         "audit": ["enabled"],
         "tls": ["auto", "auto_ttl_s"],
         "http": ["access", *(("networks", "hosts", "origins") if config.tls.auto else ())],
+        "ports": ["http"] if config.tls.auto else [],
         "consul": ["public_kv_prefixes"],
     }
     found, defaults = {}, AgentConfig()
@@ -60,6 +61,7 @@ def not_inherited(config: AgentConfig) -> tuple[str, ...]:
     """The blocks of a server that refer to its files or addresses."""
     has = {
         "vault": config.vaults,
+        "telemetry": config.telemetry.prometheus_metrics,
         "tls": config.tls.cert_file,
         "http": config.http.address and not config.tls.auto,
     }

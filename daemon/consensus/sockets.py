@@ -27,6 +27,7 @@ from daemon.consensus.transport import OnMessage, OnUnreachable
 from daemon.model.errors import PeerFault, Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.transport.curve import Authenticator, Credentials, connect
+from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.preauth_limit import PreauthLimit
 from daemon.rpc.transport.pump import Pump
 
@@ -75,7 +76,7 @@ class RaftSockets:
             self._authenticator = Authenticator(self._context, self._credentials)
             self._authenticator.guard(socket)
         try:
-            socket.bind(str(address))
+            socket.bind(endpoint(socket, address))
         except zmq.ZMQError as error:
             socket.close(0)
             raise Unavailable(
@@ -84,10 +85,10 @@ class RaftSockets:
             ) from error
         self._socket = socket
         self._pump = Pump(socket, self._receive)
-        endpoint = str(socket.get_string(zmq.LAST_ENDPOINT)).rstrip("\0")
+        bound = str(socket.get_string(zmq.LAST_ENDPOINT)).rstrip("\0")
         if self._credentials is not None:
-            self._preauth_limit = PreauthLimit(socket, endpoint)
-        self.address = endpoint.removeprefix("tcp://")
+            self._preauth_limit = PreauthLimit(socket, bound)
+        self.address = bound.removeprefix("tcp://")
         return self.address
 
     def listen(self, on_message: OnMessage, on_unreachable: OnUnreachable) -> None:
@@ -154,7 +155,7 @@ class RaftSockets:
             connect(socket, self._credentials, number)
         # do not queue messages for a server that is not connected
         socket.setsockopt(zmq.IMMEDIATE, 1)
-        socket.connect(f"tcp://{address}")
+        socket.connect(endpoint(socket, f"tcp://{address}"))
         return socket
 
     def _drop(self, server_id: str) -> None:

@@ -31,6 +31,8 @@ from plugins.tls import client_context
 CONNECT_S = 20.0
 #: as in daemon/http/__main__.py.
 _REQUEST_BYTES_MAX = 8 * 2**20
+#: OpenSSL's codes for "not yet valid" and "expired".
+_NOT_VALID_NOW = (9, 10)
 _NO_ROUTE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
 
 
@@ -74,9 +76,11 @@ class HttpConnection(Calls):
                 self._socket.close()
                 raise
         except ssl.SSLCertVerificationError as error:
+            advice = "name its CA with -ca-cert, or its host with -tls-server-name"
+            if error.verify_code in _NOT_VALID_NOW:
+                advice = "check the clocks of both machines, and `encamp cluster status` on a server"
             raise Unavailable(
-                f"the certificate of {self.address} is not valid: {error.verify_message}; name its CA with "
-                "-ca-cert, or its host with -tls-server-name"
+                f"the certificate of {self.address} is not valid: {error.verify_message}; {advice}"
             ) from None
         except OSError as error:
             advice = "check the address, and whether the agent serves http or https"

@@ -49,6 +49,7 @@ class Backups:
 
     async def run(self) -> None:
         """Write a backup whenever one is due. Never returns."""
+        written = 0
         while True:
             if not self._is_current():
                 await asyncio.sleep(min(POLL_S, self._config.interval_s))
@@ -57,15 +58,17 @@ class Backups:
             self.newest_ns = int(max(map(_written_s, _backups(names)), default=0)) * NS_PER_S
             if max(map(self._state.table_index, TOPICS)) <= newest_index(names) <= self._state.index:
                 # nothing has changed: another copy would only push out older ones
-                await asyncio.sleep(self._config.interval_s)
+                await asyncio.sleep(min(RETRY_S, self._config.interval_s))
                 continue
             wait_s = due_in_s(names, self._config.interval_s, self._clock.wall_ns())
-            if wait_s > 0:
-                await asyncio.sleep(min(wait_s, self._config.interval_s))
+            keys_index = self._state.variables.root_keys_index
+            # after a rotation, the current cluster key cannot open earlier backups
+            if wait_s > 0 and keys_index <= max(written, newest_index(names)):
+                await asyncio.sleep(min(wait_s, RETRY_S))
                 continue
             try:
                 await self.write()
-                self.problem = ""
+                written, self.problem = keys_index, ""
             except OSError as error:
                 self.problem = f"cannot write a backup to {self._directory}: {error}"
                 log.error("%s", self.problem)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC
 from typing import Literal
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.node_list import NodeStub
-from daemon.cli.text import many, size, span
+from daemon.cli.text import iso, many, size, span
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S, Wire
@@ -24,7 +25,7 @@ _Found = Iterator[tuple[Level, str, str]]
 _HOUR_NS = 3600 * NS_PER_S
 _DAY_NS = 24 * _HOUR_NS
 _SKEW_S = 5.0
-_LOG = "`journalctl -u encamp` there"
+_LOG = "the agent's log there (`journalctl -u encamp`)"
 
 
 class Finding(Wire, frozen=True, kw_only=True):
@@ -90,7 +91,9 @@ def _quorum(facts: Facts) -> _Found:
         yield (
             "critical",
             "there is no leader, so nothing can change; running tasks continue",
-            "Start a majority of the servers. If their disks are lost, run `encamp operator recover` on a survivor.",
+            f"Start a majority of the servers "
+            f"({_names([each.name or each.raft_address for each in facts.servers])}). If their disks are lost, "
+            f"run `encamp operator recover` on a survivor.",
         )
         return
     voters = [each for each in facts.servers if each.voter]
@@ -107,7 +110,9 @@ def _quorum(facts: Facts) -> _Found:
         yield "ok" if tolerance and healthy == len(voters) else "note", text, ""
     for each in facts.servers:
         if not each.healthy:
-            what = "lags behind the leader" if each.status == "alive" else "does not respond"
+            what = (
+                "responds slowly, or lags behind the leader" if each.status == "alive" else "does not respond"
+            )
             yield (
                 "warning",
                 f"the server {each.name} {what}",
@@ -130,7 +135,9 @@ def _nodes(facts: Facts) -> _Found:
             f"{many(len(ready), 'node')} ready",
             "" if ready else "`encamp cluster token` adds some.",
         )
-    if names := [each.name for each in facts.nodes if each.status in ("down", "disconnected")]:
+    if names := [
+        f"{each.name} ({each.id[:8]})" for each in facts.nodes if each.status in ("down", "disconnected")
+    ]:
         yield (
             "warning",
             f"down: {_names(names)}",
@@ -156,7 +163,7 @@ def _nodes(facts: Facts) -> _Found:
 
 def _versions(facts: Facts) -> _Found:
     names: dict[str, set[str]] = {}
-    for name, version in [(each.name, each.version) for each in facts.servers] + [
+    for name, version in [(each.name, each.version) for each in facts.servers if each.version] + [
         (each.name, each.version) for each in facts.nodes if each.status == "ready"
     ]:
         names.setdefault(version or "unknown", set()).add(name)
@@ -214,7 +221,7 @@ def _disks(facts: Facts) -> _Found:
         yield "critical", f"{name}: {why}", advice
     for each in facts.agents:
         free, total = each.said.disk_free_bytes, each.said.disk_total_bytes
-        if free < min(total / 10, 20 << 30) and each.name not in full:
+        if free < max(256 << 20, min(total / 10, 20 << 30)) and each.name not in full:
             yield (
                 "critical" if free < 100 << 20 else "warning",
                 f"{each.name} has {size(free)} of {size(total)} free",
@@ -251,7 +258,7 @@ def _certificates(facts: Facts) -> _Found:
     if 0 < facts.ca_expires_ns < facts.now_ns + 180 * _DAY_NS:
         yield (
             "warning",
-            "the cluster's CA expires within six months",
+            f"the cluster's CA is valid only until {iso(facts.ca_expires_ns, UTC)}",
             "Run `encamp cluster ca -rotate`, and distribute the new one.",
         )
 
@@ -271,6 +278,10 @@ def _settings(facts: Facts) -> _Found:
                 f"{each.name} and {servers[0].name} differ in {_names(keys)}",
                 "Give all servers the same values, and restart them one at a time.",
             )
+    if shared := [
+        name for name, count in Counter(each.name for each in facts.servers).items() if name and count > 1
+    ]:
+        yield "note", f"several servers are named {_names(shared)}", "Give each its own `name`."
     if servers and "acl.enabled" not in servers[0].said.settings:
         yield "note", "ACLs are off", "`encamp help acls` shows how to turn them on."
     elif servers:

@@ -92,6 +92,10 @@ class Machine:
                 self.undo()
             try:
                 yield
+            except OSError as error:
+                # a failed write names no file
+                error.filename = error.filename or f"{self.config_dir} or {self.data_dir}"
+                raise
             finally:
                 if not self.is_unfinished:
                     self.undo()

@@ -11,6 +11,7 @@ import click
 
 from daemon.api import acl, https, joining
 from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER
+from daemon.api.namespaces import NAMESPACE_GET
 from daemon.cli import contexts
 from daemon.cli.durations import DURATION
 from daemon.cli.failover import siblings
@@ -20,10 +21,11 @@ from daemon.cli.text import Cell, Report, clean, iso, span, table
 from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
 from daemon.model.addresses import is_loopback
-from daemon.model.armor import armor
+from daemon.model.armor import armor, unarmor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.join_token import PREFIX, JoinToken
+from daemon.model.join_token import PREFIX, JoinTicket, JoinToken
+from daemon.rpc.address import parse_address
 
 
 @command(
@@ -67,9 +69,7 @@ def token(
     if lists:
         session.show(session.call(joining.JOIN_TOKEN_LIST).join_tokens, _token_list, as_json=as_json)
     elif revoke is not None:
-        from daemon.cli.cluster.joiner import read_ticket
-
-        id_ = read_ticket(revoke).id if revoke.startswith(PREFIX) else revoke
+        id_ = unarmor(PREFIX, revoke, JoinTicket, "join token").id if revoke.startswith(PREFIX) else revoke
         session.call(joining.JOIN_TOKEN_REVOKE, id=id_)
         session.show({"ID": id_}, f"Revoked the join token {id_}", as_json=as_json)
     else:
@@ -81,6 +81,12 @@ def token(
             ttl_ns=_ns(ttl_s),
             max_uses=uses or 0,
         )
+        if all(
+            parse_address(each).is_private for each in unarmor(PREFIX, made.text, JoinTicket, "token").servers
+        ):
+            session.console.warn(
+                "the servers listen only on loopback, so no other machine can use this token"
+            )
         if not as_json:
             session.console.note(
                 f"Run this as root on the new {role} within {span(ttl_s)} (token {made.join_token.id}):"
@@ -118,6 +124,7 @@ def _ns(seconds: float) -> int:
     "-policy", "policies", multiple=True, metavar="NAME", help="An ACL policy of the user. Can be repeated."
 )
 @option("-role", "roles", multiple=True, metavar="NAME", help="An ACL role of the user. Can be repeated.")
+@option("-login", is_flag=True, help="Create no token: the user gets one with `encamp login -save`.")
 @option("-management", is_flag=True, help="Give the user all rights.")
 @option("-ttl", "ttl_s", type=DURATION, help="Let the user's token expire after this time. Default: never.")
 @option(
@@ -134,6 +141,7 @@ def invite(
     name: str,
     policies: tuple[str, ...],
     roles: tuple[str, ...],
+    login: bool,
     management: bool,
     ttl_s: float | None,
     urls: tuple[str, ...],
@@ -143,10 +151,14 @@ def invite(
 
     The context has the addresses of all servers, the cluster's CA, and the -namespace of this command.
     """
-    if management == bool(policies or roles):
-        raise InvalidInput("say what the user may do: give -policy or -role, or else -management")
+    if sum((login, management, bool(policies or roles))) != 1 or (login and ttl_s is not None):
+        raise InvalidInput(
+            "say what the user may do: give -policy or -role; or -management; or -login, which takes no -ttl"
+        )
     for policy in policies:
         session.call(acl.POLICY_GET, name=policy)
+    if session.namespace:
+        session.call(NAMESPACE_GET, name=session.namespace)
     agent, tls = session.call(AGENT_SELF), session.settings.tls
     if agent.config["tls"].get("auto"):
         ca, server_name = _root(session), https.SERVER_NAME
@@ -171,13 +183,17 @@ def invite(
         policies=policies,
         roles=tuple(Link(name=each) for each in roles),
     )
-    made = session.call(
-        acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=0 if ttl_s is None else max(1, _ns(ttl_s))
-    ).token
+    made = (
+        Token()
+        if login
+        else session.call(
+            acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=0 if ttl_s is None else max(1, _ns(ttl_s))
+        ).token
+    )
     text = armor(
         contexts.INVITATION, contexts.Invitation(urls, made.secret_id, ca, server_name, session.namespace)
     )
-    if not as_json:
+    if not (as_json or login):
         session.console.note(
             f"Send this line to {clean(name)} as you would a password. `encamp acl token delete "
             f"{made.accessor_id}` revokes it."
@@ -196,6 +212,10 @@ def ca(session: Session, rotate: bool) -> None:
     """Print the CA certificate with which browsers and other programs verify the agents' HTTPS."""
     root = session.call(https.HTTPS_ROTATE).root if rotate else _root(session)
     session.console.lines(root.splitlines())
+    if rotate:
+        session.console.warn(
+            "all contexts, including admin, now need this certificate: `encamp context set NAME -ca-cert FILE`"
+        )
 
 
 def _root(session: Session) -> str:

@@ -26,8 +26,9 @@ from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings, contexts_path
 from daemon.config.generated import MARK, SECURE
-from daemon.config.settings import AgentConfig
+from daemon.config.settings import AgentConfig, Ports
 from daemon.model.acl import MANAGEMENT, Token
+from daemon.model.addresses import is_loopback
 from daemon.model.armor import CHARS_MAX
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
 from daemon.node.identity import load_identity
@@ -98,6 +99,8 @@ def init(ctx: click.Context, /, folder: Path | None, **options: Any) -> None:
         machine.config_file.chmod(0o644)
         machine.finish()
     console.lines(report)
+    if is_loopback(config.bind_addr):
+        console.warn(f"no other machine can reach {config.bind_addr}")
 
 
 def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> list[str]:
@@ -115,6 +118,10 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
     )
     # not made current: the socket works without a quorum, and after a restore has replaced the token
     name = contexts.add(contexts_path(os.environ), "admin", invitation)
+    if current := contexts.read(contexts_path(os.environ)).current:
+        session.console.warn(
+            f'your commands still go to the context "{current}"; `encamp context use none` selects this cluster'
+        )
     return [
         f"The cluster is running, with {config.name} as its first server. Configuration: {machine.config_file}",
         *machine.agent_hint(config),
@@ -158,7 +165,10 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
         elif machine.is_unfinished:
             machine.start(config)
         else:
-            _unchanged(console, machine, config, choices, "This machine has joined the cluster already")
+            where = f", and stays in the pool {config.client.node_pool}" if config.client.enabled else ""
+            _unchanged(
+                console, machine, config, choices, f"This machine has joined the cluster already{where}"
+            )
             return
         with _ready(console, machine, config) as session:
             count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
@@ -213,6 +223,10 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
         machine.create(Path(config.key_file), keys.key_file)
     for file, content in keys.keyrings.items():
         machine.create(Path(config.data_dir, Path(file).name), content)
+    if is_server and config.tls.auto and config.ports.http != offer.settings.get("ports.http", Ports().http):
+        console.warn(
+            "contexts will not fail over to this server, because its ports.http differs from the leader's"
+        )
     for block in offer.not_copied:
         console.warn(
             f"the leader's `{block}` block was not copied; add one for this machine to {machine.config_file}"
@@ -243,9 +257,17 @@ def _is_same_cluster(config: AgentConfig, joiner: Joiner) -> bool:
 def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> bool:
     """Whether this is a node of the token's cluster whose key was revoked or lost. Raises: Conflict."""
     role = "server" if config.server.enabled else "node"
-    if not (is_same := _is_same_cluster(config, joiner)) or role != joiner.ticket.role:
-        what = f"this cluster, and the token is for a {joiner.ticket.role}" if is_same else "another cluster"
-        raise Conflict(f"this machine is a {role} of {what}; {_anew(machine, config)}")
+    if not _is_same_cluster(config, joiner):
+        missed = (
+            f"If it has only missed a key rotation, add this line to {config.key_file}, and reload the agent:",
+            key_text(Kind.SERVER, joiner.ticket.server_keys[0]),
+        )
+        said = f"the keys of this {role} are outdated, or those of another cluster; {_anew(machine, config)}"
+        raise Conflict("\n".join([said, *(missed if role == "node" and config.key_file else ())]))
+    if role != joiner.ticket.role:
+        raise Conflict(
+            f"this machine is a {role}, and the token is for a {joiner.ticket.role}; {_anew(machine, config)}"
+        )
     if role == "server":
         if not (
             machine.is_unfinished
@@ -266,7 +288,7 @@ def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> 
 def _anew(machine: Machine, config: AgentConfig) -> str:
     return (
         f"nothing was changed. To start anew, drain and stop the agent, and move {machine.config_dir} and "
-        f"{config.data_dir} away"
+        f"{config.data_dir}, which holds its volumes, away"
     )
 
 

@@ -52,7 +52,8 @@ def _gather(session: Session, *, everything: bool) -> Facts:
             time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=True).servers, has_leader=False
         )
     for server in sorted(facts.servers, key=lambda each: not each.leader):
-        if server.status != "failed":
+        # a server that has restarted without a quorum may know only the ids of the others
+        if server.status != "failed" and server.name:
             _examine(session, facts, server.id, server.name, is_server=True)
     if not facts.has_leader:
         return facts

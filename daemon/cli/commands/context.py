@@ -89,7 +89,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
         {
             "Name": name,
             "Current": name == found.current,
-            "Address": each.address,
+            "Address": ",".join(each.addresses),
             "Region": each.region,
             "Namespace": each.namespace,
             "KeyFile": each.key_file,

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from urllib.parse import parse_qsl, urlsplit
 
 import click
 
 from daemon.api import login as api
+from daemon.cli import connect, contexts
 from daemon.cli.commands.acl_login import given_text
-from daemon.cli.framework import command, json_option, option
+from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.session import Session
+from daemon.cli.settings import contexts_path
 from daemon.cli.text import clean
 from daemon.cli.views.acl import token_lines
-from daemon.cli.with_session import with_session
 from daemon.model.acl import Token
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.login import AuthMethodStub
@@ -39,15 +41,30 @@ _CALL_S = 30.0
     default="localhost:4649",
     help="Where this command waits for the browser. Default: localhost:4649.",
 )
+@option("-save", is_flag=True, help="Store the token in the context, instead of printing it.")
 @json_option
-@with_session
-def login(session: Session, name: str, login_token: str, callback: str, as_json: bool) -> None:
+@click.pass_context
+def login(ctx: click.Context, /, save: bool, as_json: bool, **options: str) -> None:
     """Log in with an auth method, and print the new ACL token. An OIDC method opens a browser.
 
-    To use the token, set ENCAMP_TOKEN to its secret ID.
+    To use the token, set ENCAMP_TOKEN to its secret ID, or use -save.
     """
-    # the usual reason for a login is that the token in the environment has expired
-    session.settings.token = ""
+    # the usual reason for a login is that the token in the environment or the context has expired
+    with connect.session(settings_of(ctx), without_token=True) as session:
+        context = session.settings.context
+        if save and not session.settings.has_context_address:
+            raise click.UsageError(
+                "-save needs a context, and no other address; `encamp context set` creates one."
+            )
+        method, token = _log_in(session, **options)
+        if save:
+            with contexts.editing(contexts_path(os.environ)) as found:
+                found.get(context).token = token.secret_id
+        shown = [f'Saved the token in the context "{context}".'] if save else token_lines(token)
+        session.show(token, [f"Logged in with {method.type} and {method.name}", "", *shown], as_json=as_json)
+
+
+def _log_in(session: Session, name: str, login_token: str, callback: str) -> tuple[AuthMethodStub, Token]:
     method = _method(session, name)
     if (method.type == "JWT") != bool(login_token):
         needs = "needs" if method.type == "JWT" else "uses a browser instead of"
@@ -61,8 +78,7 @@ def login(session: Session, name: str, login_token: str, callback: str, as_json:
         ).token
     else:
         token = _with_browser(session, method.name, callback)
-    report = [f"Logged in with {method.type} and {method.name}", "", *token_lines(token)]
-    session.show(token, report, as_json=as_json)
+    return method, token
 
 
 def _method(session: Session, name: str) -> AuthMethodStub:

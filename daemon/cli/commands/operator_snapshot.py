@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from daemon.api.acl import POLICY_LIST
 from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session, StreamPort
@@ -19,7 +20,7 @@ from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_archive import read_backup
 from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import decode
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import EncampError, InvalidInput
 from daemon.state.snapshots.summary import Contents
 
 _FILE = click.Path(path_type=Path, dir_okay=False)
@@ -176,6 +177,12 @@ def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
             raise InvalidInput(f"{question} Confirm with -yes")
         if not click.confirm(question, default=False):
             raise click.Abort
+    with suppress(EncampError):
+        # only a cluster with ACLs has policies
+        session.call(POLICY_LIST)
+        session.console.warn(
+            "the restore brings back ACL tokens that were deleted since the snapshot; delete them again"
+        )
     with session.stream(SNAPSHOT_RESTORE) as stream:
         for piece in _pieces(file):
             stream.send(piece)

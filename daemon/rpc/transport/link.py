@@ -18,6 +18,7 @@ from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, encode_heade
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport import handshake
 from daemon.rpc.transport.curve import Credentials, connect
+from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.idle_timeout import NODE_IDLE_S, IdleTimeout
 from daemon.rpc.transport.pump import Pump
 
@@ -69,7 +70,7 @@ class Link:
         role = Role.SERVER if credentials is not None else Role.LOCAL
         self.peer = Peer(str(address), self._send, dispatcher, Caller(transport="tcp", role=role))
         self._pumps = [Pump(self._monitor, self._on_monitor), Pump(self._socket, self._on_message)]
-        self._socket.connect(str(address))
+        self._socket.connect(endpoint(self._socket, address))
 
     @staticmethod
     def context() -> zmq.Context[zmq.Socket[bytes]]:

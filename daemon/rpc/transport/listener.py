@@ -26,6 +26,7 @@ from daemon.rpc.peer import Peer
 from daemon.rpc.stream import SendFrame
 from daemon.rpc.transport.curve import Authenticator, Credentials, read_proof, receive
 from daemon.rpc.transport.disconnect import address_of, disconnect
+from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.idle_timeout import IdleTimeouts
 from daemon.rpc.transport.preauth_limit import HANDSHAKE_S, PreauthLimit
 from daemon.rpc.transport.pump import Pump, read_parts
@@ -146,7 +147,7 @@ class Listener:
 
     def _bind(self, socket: zmq.Socket[bytes], address: Address) -> None:
         if address.transport != "ipc":
-            socket.bind(str(address))
+            socket.bind(endpoint(socket, address))
             return
         path = Path(address.target)
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)

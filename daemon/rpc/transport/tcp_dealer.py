@@ -11,6 +11,7 @@ import zmq
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX
+from daemon.rpc.transport.endpoint import endpoint
 from daemon.rpc.transport.handshake import EVENTS, failure, is_unconfirmed, read_event
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ def _failure(
     """Connect. Returns None once the connection is established, or the reason why it cannot be."""
     monitor = socket.get_monitor_socket(EVENTS)
     try:
-        socket.connect(str(address))
+        socket.connect(endpoint(socket, address))
         if not monitor.poll(int(timeout_s * 1000)):
             return Unavailable(f"no answer from {address} within {timeout_s:g} s")
         return failure(read_event(monitor.recv_multipart()), address, has_keys=has_keys)

@@ -187,7 +187,7 @@ class Acl:
         refuse(
             call.operation.name,
             f"ACL token not found in region {self._context.region!r}: it is mistyped, was deleted, or belongs to "
-            "another region; check -token, ENCAMP_TOKEN and NOMAD_TOKEN",
+            "another region; check -token, ENCAMP_TOKEN and NOMAD_TOKEN, or the context",
         )
 
     # ---- calls that last ----

@@ -24,6 +24,8 @@ from daemon.model.errors import InvalidInput
 SEED_BYTES, SERIAL_BYTES = 31, 16
 #: certificates are valid from so long before they are made, for machines whose clocks are behind.
 EARLY_NS = 60 * NS_PER_S
+#: a root is not renewed when the clock that has made it is corrected.
+_ROOT_EARLY_NS = 365 * 24 * 3600 * NS_PER_S
 _COMMON_NAME_MAX = 64
 _PEM = serialization.Encoding.PEM
 
@@ -141,7 +143,9 @@ def _builder(
         .subject_name(subject)
         .public_key(key)
         .serial_number(int.from_bytes(serial, "big") or 1)
-        .not_valid_before(datetime.fromtimestamp((now_ns - EARLY_NS) // NS_PER_S, UTC))
+        .not_valid_before(
+            datetime.fromtimestamp((now_ns - (_ROOT_EARLY_NS if is_ca else EARLY_NS)) // NS_PER_S, UTC)
+        )
         .not_valid_after(datetime.fromtimestamp(expires_ns // NS_PER_S, UTC))
         .add_extension(x509.BasicConstraints(is_ca, None), critical=True)
         .add_extension(usage, critical=True)

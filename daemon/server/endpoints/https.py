@@ -10,13 +10,12 @@ from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.config.settings import CERTIFICATE_TTL_MAX_S
 from daemon.model.addresses import parse_ip
+from daemon.model.authority import HTTPS
 from daemon.model.base import NS_PER_S
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking
-
-_AUTHORITY = "https"
 
 
 class HttpsEndpoints:
@@ -35,9 +34,9 @@ class HttpsEndpoints:
         if call.caller.role in (Role.LOCAL, Role.SERVER):
             hosts = [each for each in request.names if not parse_ip(each)]
             names = Names(api.SERVER_NAME, [api.SERVER_NAME, *hosts], list(filter(parse_ip, request.names)))
-        authority = await self._authorities.ensure(_AUTHORITY)
+        authority = await self._authorities.ensure(HTTPS)
         ttl_ns = min(request.ttl_ns, CERTIFICATE_TTL_MAX_S * NS_PER_S)
-        signed = self._authorities.sign(_AUTHORITY, request.public_key, names, ttl_ns)
+        signed = self._authorities.sign(HTTPS, request.public_key, names, ttl_ns)
         return api.HttpsSignResponse(
             index=self._context.state.index,
             certificate=signed.certificate,
@@ -57,12 +56,12 @@ class HttpsEndpoints:
     @handles(api.HTTPS_ROTATE)
     async def rotate(self, request: api.Write, call: Call) -> api.HttpsRootResponse:
         """Replace the CA. Clients must be given the new one."""
-        await self._authorities.rotate(_AUTHORITY, overlap_ns=0)
+        await self._authorities.rotate(HTTPS, overlap_ns=0)
         return self._read()
 
     def _read(self) -> api.HttpsRootResponse:
         index = max(1, self._context.state.table_index("authorities"))
-        if (found := self._authorities.get(_AUTHORITY)) is None:
+        if (found := self._authorities.get(HTTPS)) is None:
             return api.HttpsRootResponse(index=index)
         root = found.signing_root
         return api.HttpsRootResponse(index=index, root=root.certificate, root_expires_ns=root.expires_ns)

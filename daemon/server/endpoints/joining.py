@@ -168,7 +168,9 @@ class JoinEndpoints:
         return token
 
     def _require_pool(self, name: str) -> None:
-        if name == "all" or self._context.state.scopes.node_pool(name) is None:
+        if name == "all":
+            raise InvalidInput("no node can be in the pool all, which stands for every pool; name one")
+        if self._context.state.scopes.node_pool(name) is None:
             raise NotFound(
                 f"there is no node pool {name[:130]!r} to join; `encamp node pool apply` creates one"
             )

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from daemon.model.authority import HTTPS, HTTPS_SINCE
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
 from daemon.model.volume import OPERATIONS_SINCE
@@ -76,6 +77,8 @@ class Incoming:
         new.time_ns = max(new.time_ns, time_ns)
         new.calendar = new.calendar.since(time_ns, old.calendar.ahead_ns(time_ns))
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
+        if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
+            _keep_https_root(old, new)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new, old.feature_level)
@@ -128,3 +131,14 @@ def _settle_volumes(new: Tables, level: int) -> None:
     if new.feature_level < OPERATIONS_SINCE <= level:
         for each in Volumes(new).earlier_bindings():
             new.bindings.put(new.bindings.key_of(each), each)
+
+
+def _keep_https_root(old: Tables, new: Tables) -> None:
+    """A root that was replaced may have leaked. If the backup's keys cannot open ours, the agents get a third."""
+    ours, theirs = old.authorities.get(HTTPS), new.authorities.get(HTTPS)
+    if ours is None or (theirs is not None and theirs.roots == ours.roots):
+        return
+    if new.root_keys.get(ours.secret.key_id) is None:
+        new.authorities.pop(HTTPS)
+    else:
+        new.authorities.put(HTTPS, ours)

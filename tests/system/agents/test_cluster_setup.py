@@ -5,10 +5,14 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import suppress
 
+import jwt
 import psutil
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from contrib.cluster import local
 from tests.released.sources import unpack
@@ -192,12 +196,34 @@ def test_certificates_are_renewed_under_steady_requests_and_follow_a_new_ca(mach
     first.set_up("init")
     (user.home / "ca.pem").write_text(first.as_root("cluster", "ca"))
     assert user.shell(sys.executable, "-c", CLIENT, first.ip) == "4\n"
-    first.as_root("cluster", "ca", "-rotate")
+    first.as_root("operator", "snapshot", "save", "before.snap")
+    rotated = first.as_root("cluster", "ca", "-rotate")
+    assert "ACL tokens" in first.as_root("operator", "snapshot", "restore", "-yes", "before.snap", code=None)
+    assert first.as_root("cluster", "ca") == rotated
     wait_for(
         "the old CA to end",
         lambda: "is not valid" in first.run("job", "status", "-context", "admin", code=None),
     )
     user.run("context", "import", "-", stdin=first.as_root("cluster", "invite", "me", "-management"))
+    assert "m1" in user.run("node", "status")
+
+
+def test_a_login_replaces_the_dead_token_of_a_context(machines):
+    first, user, *_ = machines
+    first.set_up("init")
+    key = ec.generate_private_key(ec.SECP256R1())
+    public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    config = json.dumps({"JWTValidationPubKeys": [public], "SigningAlgs": ["ES256"], "BoundAudiences": ["e"]})
+    first.as_root(
+        *"acl auth-method create -name ci -type JWT -max-token-ttl 1h -token-locality local -config".split(),
+        config,
+    )
+    first.as_root(*"acl binding-rule create -auth-method ci -bind-type management".split())
+    user.run("context", "import", first.as_root("cluster", "invite", "team", "-login"))
+    assert "needs a token" in user.run("node", "status", code=1)
+    user.run("context", "set", "encamp", "-token", "deleted")
+    proof = jwt.encode({"sub": "a", "aud": "e", "exp": time.time() + 600}, key, "ES256")
+    user.run("login", "-save", "-method", "ci", "-login-token", proof)
     assert "m1" in user.run("node", "status")
 
 
@@ -230,3 +256,16 @@ def test_a_released_cluster_that_was_set_up_by_hand_is_upgraded_and_joined(machi
     written = (server.dir / "config/encamp.hcl").read_text()
     assert re.search('heartbeat_grace += "60s"', written) and not re.search(r"(?m)^(http|acl|tls) ", written)
     wait_for("the waiting job", lambda: "done" in server.as_root("job", "logs", "once", code=None), 60)
+
+
+def test_a_cluster_on_ipv6(machines):
+    first, server, node, user = machines
+    for number, each in enumerate(machines, 1):
+        each.shell("ip", "address", "add", f"fd46::{number}/64", "dev", "eth0", "nodad")
+    first.set_up("init", "-advertise", "fd46::1")
+    server.set_up("join", first.token("-role", "server"))
+    node.set_up("join", first.token())
+    user.run("context", "import", first.as_root("cluster", "invite", "me", "-management"))
+    said = user.run("cluster", "status", code=2)
+    assert "3 nodes ready" in said and "2 servers reach each other" in said
+    assert "https://[fd46::2]:4646" in user.run("context", "list")

@@ -301,3 +301,13 @@ async def test_a_backup_brings_tokens_and_policies_back() -> None:
             await ask(new, api.STATUS_LEADER, later)
     finally:
         await network.close()
+
+
+async def test_new_keys_get_a_backup_before_the_next_is_due(network: Network, tmp_path: Path) -> None:
+    host = await network.host("a", bootstrap_expect=1)
+    await host.restart(server=ServerSettings(snapshot=SnapshotSettings(directory=tmp_path / "b")))
+    await network.leader()
+    await until("a backup", lambda: list(tmp_path.glob("b/*.snap")))
+    await host.server.leader.key_rotation.ensure_key()
+    await asyncio.sleep(200)
+    assert len(list(tmp_path.glob("b/*.snap"))) == 2

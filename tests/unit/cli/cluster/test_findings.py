@@ -49,7 +49,7 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
 @pytest.mark.parametrize(
     ("fault", "check", "words"),
     [
-        ({"has_leader": False}, "Quorum", "no leader"),
+        ({"has_leader": False, "server": {"version": ""}}, "Quorum", "no leader"),
         ({"server": {"healthy": False}}, "Quorum", "lags"),
         ({"server": {"gossip": "failed"}}, "Ports", "gossip"),
         ({"node": {"status": "down"}}, "Nodes", "down: n"),

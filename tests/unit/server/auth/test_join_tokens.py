@@ -140,7 +140,11 @@ async def test_only_a_server_gets_the_names_that_it_asks_for(kit):
             names=asked,
             on_behalf_of=Principal(Role.SERVER),
         )
-        extensions = x509.load_pem_x509_certificate(signed.certificate.encode()).extensions
+        leaf, root = x509.load_pem_x509_certificates((signed.certificate + signed.root).encode())
+        assert (leaf.not_valid_before_utc - root.not_valid_before_utc).days > 300, (
+            "the clock may be corrected"
+        )
+        extensions = leaf.extensions
         assert (
             tuple(
                 str(each.value)
