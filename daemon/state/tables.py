@@ -25,6 +25,7 @@ from daemon.model.backup import BackupRepository
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
+from daemon.model.failure import JobFailures
 from daemon.model.intention import Intention
 from daemon.model.job import Job, JobSource
 from daemon.model.join_token import JoinToken
@@ -217,6 +218,7 @@ class Tables:
         self.summaries = table("summaries", JobSummary, _job_key, "summaries")
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
+        self.failures = table("failures", JobFailures, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
         self.bindings = table("bindings", JobBindings, _job_key, "volumes")
