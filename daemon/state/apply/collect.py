@@ -94,6 +94,6 @@ def _collect_node(draft: Draft, node_id: str) -> None:
         return
     draft.remove_node(node)
     key = draft.tables.keys.of_node(node_id)
-    if key is not None:
-        # if the node comes back after all, it enrols again
+    # a node that comes back after all enrols again, but only if it has a join key
+    if key is not None and not key.join_token:
         draft.remove_key(key)

@@ -176,3 +176,13 @@ async def test_without_a_token_a_caller_can_only_sign_in(kit, entry):
         "List",
         "GetConfig",
     }
+
+
+async def test_a_node_that_was_garbage_collected_returns_without_a_token(kit):
+    node, key = make_node(), f"{1:064x}"
+    await redeem(kit, await create(kit), node_id=node.id)
+    await ask(kit, api.NODE_REGISTER, caller=ROOT, node=node)
+    await asyncio.sleep(120)
+    await ask(kit, api.SYSTEM_GC, caller=ROOT)
+    assert kit.server.context.state.node(node.id) is None
+    assert kit.server.keyring.identify(key) == Principal(Role.NODE, node.id)
