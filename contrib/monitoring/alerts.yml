@@ -49,11 +49,39 @@ groups:
         annotations:
           summary: "{{ $value }} allocations find no node"
           description: "encamp job status; encamp job why JOB"
+      # without `instance`, these alerts continue when another server becomes the leader
+      - alert: EncampJobFailed
+        expr: max without (instance, health) (encamp_job_health{health=~"failed|unhealthy"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Job {{ or $labels.exported_job $labels.job }} or its last launch has failed"
+          description: "encamp job why -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
+      - alert: EncampJobDegraded
+        expr: max without (instance, health) (encamp_job_health{health=~"blocked|degraded|restarting|reverted"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ or $labels.exported_job $labels.job }} does not run as intended"
+          description: "encamp job why -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
+      - alert: EncampLaunchMissed
+        expr: max without (instance) (encamp_job_launch_overdue_seconds) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Job {{ or $labels.exported_job $labels.job }} has missed a launch"
+          description: "encamp job status -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
+      - alert: EncampTaskFailed
+        expr: time() - max without (instance) (encamp_job_last_failure_timestamp_seconds) < 900
+        labels: {severity: info}
+        annotations:
+          summary: "Job {{ or $labels.exported_job $labels.job }} has had a failure"
+          description: "encamp job failures -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
       - alert: EncampTaskRestarts
         expr: increase(encamp_task_restarts_total[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "Task {{ $labels.task }} of job {{ $labels.job }} restarts again and again"
+          summary: "Task {{ $labels.task }} of job {{ or $labels.exported_job $labels.job }} restarts again and again"
           description: "encamp alloc status {{ $labels.alloc_id }}"
       - alert: EncampLoopLate
         expr: encamp_loop_late_max_seconds > 1

@@ -20,6 +20,7 @@ from daemon.api.devices import *
 from daemon.api.diagnosis import *
 from daemon.api.disks import *
 from daemon.api.events import *
+from daemon.api.failures import *
 from daemon.api.gossip import *
 from daemon.api.https import *
 from daemon.api.job_list import *

@@ -9,6 +9,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
+from daemon.model.failure import Failure
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
@@ -88,6 +89,8 @@ class JobPlanResponse(Answer, frozen=True, kw_only=True):
 class JobResponse(Answer, frozen=True, kw_only=True):
     """One job with the summary of its groups. A periodic or parameterized job also has its launches and children."""
 
+    newer: ClassVar[dict[str, int]] = {"failures": 4}
+
     job: Job
     summary: dict[str, GroupSummary] = {}
     launches: Launches | None = None
@@ -97,6 +100,8 @@ class JobResponse(Answer, frozen=True, kw_only=True):
     health: str = ""
     #: why the job was reverted automatically, if it was.
     health_description: str = ""
+    #: without output.
+    failures: tuple[Failure, ...] = ()
 
 
 class JobVersionsResponse(Answer, frozen=True, kw_only=True):
@@ -244,6 +249,8 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
 class JobWhyResponse(Answer, frozen=True, kw_only=True):
     """The answer of `job why`. `ok`: everything that the job asks for is running."""
 
+    newer: ClassVar[dict[str, int]] = {"failures": 4, "next_launch_ns": 4}
+
     id: str
     status: str
     ok: bool = False
@@ -252,6 +259,9 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     blocked_eval: str = ""
     #: as in JobStub.
     health: str = ""
+    #: without output.
+    failures: tuple[Failure, ...] = ()
+    next_launch_ns: int = 0
 
 
 # fmt: off

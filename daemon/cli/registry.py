@@ -53,6 +53,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("job run", "job_run:run", "Submit a job file and follow it until it is healthy."),
     Entry("job status", "job_status:status", "List jobs, or show one job."),
     Entry("job why", "job_why:why", "Explain why a job is not running."),
+    Entry("job failures", "job_failures:failures", "Show the failures of a job in the last seven days."),
     Entry("job logs", "job_logs:logs", "Show the output of all tasks of a job."),
     Entry("job allocs", "job_allocs:allocs", "List the allocations of a job."),
     Entry("job stop", "job_stop:stop", "Stop a job and wait until it has stopped."),

@@ -247,6 +247,7 @@ class TelemetrySettings(Settings, frozen=True, kw_only=True):
     publish_allocation_metrics: bool = True
     require_token: bool = False
     default_to_json: bool = False
+    max_jobs: int = 1000
 
 
 class AgentConfig(Settings, frozen=True, kw_only=True):

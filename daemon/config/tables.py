@@ -215,6 +215,7 @@ TELEMETRY = block("telemetry", "Metrics for Prometheus.",
     Key("default_to_json",
         "Answer with Nomad's JSON unless the request asks for text, as Prometheus does. Nomad's clients need this."),
     Key("publish_allocation_metrics", "Include the CPU time, memory and restarts of each task."),
+    Key("max_jobs", "How many jobs get metrics of their own, those with problems first. 0 turns these metrics off."),
     struct=TelemetrySettings,
 )
 PLUGIN = block("plugin", "The settings of the driver or device plugin that the label names.",

@@ -41,6 +41,15 @@ class Failure(Wire, frozen=True, kw_only=True):
     output: str = ""
     modify_index: int = 0
 
+    @property
+    def kind(self) -> tuple[object, ...]:
+        """What the repeats of a failure share."""
+        return self.cause, self.group, self.task, self.exit_code, self.signal, self.job_version
+
+    @property
+    def subject(self) -> str:
+        return f"{self.group}/{self.task}" if self.task not in ("", self.group) else self.group
+
 
 class JobFailures(Wire, frozen=True, kw_only=True):
     """The failures of a job and of its launches, the latest first."""
@@ -49,3 +58,7 @@ class JobFailures(Wire, frozen=True, kw_only=True):
     job_id: str
     failures: tuple[Failure, ...] = ()
     modify_index: int = 0
+
+    def current(self, day_ns: int) -> tuple[Failure, ...]:
+        """Those that have not expired by this time of day."""
+        return tuple(each for each in self.failures if day_ns - each.last_ns < FAILURES_KEPT_NS)

@@ -1,5 +1,7 @@
 """Launches of a periodic or parameterized job: the last one, the next one, and the outcome of each. Pure."""
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 
 #: launches kept for each job, newest first.
@@ -24,9 +26,19 @@ class Run(Wire, frozen=True, kw_only=True):
 class Launches(Wire, frozen=True, kw_only=True):
     """The launches of one parent job. Times are UTC ns. `next_ns` 0: no launch is planned, or not yet."""
 
+    newer: ClassVar[dict[str, int]] = {"last_success_ns": 4}
+
     namespace: str
     job_id: str
     last_ns: int = 0
     next_ns: int = 0
     runs: tuple[Run, ...] = ()
     modify_index: int = 0
+    #: when a launch has last completed, which may be before all `runs`.
+    last_success_ns: int = 0
+
+    @property
+    def last_failed(self) -> Run | None:
+        """The newest launch with a result, if that is a failure."""
+        run = next((each for each in self.runs if each.outcome in ("complete", "failed")), None)
+        return run if run is not None and run.outcome == "failed" else None

@@ -101,6 +101,8 @@ _NEVER_NS = 2**63 - 1
 ENDED_AGENT = "ended_agent"
 #: detail of the event of a failed task: the last lines that it wrote to standard error.
 STDERR = "stderr"
+#: detail of the same event: the most memory that it has used, in bytes.
+MEMORY_PEAK = "memory_peak"
 #: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
 REQUESTED = "requested"
 #: detail of a restart: how many restarts so far were requested or followed a reboot.

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from daemon.aio.signal import Signal
 from daemon.api.access import Role
 from daemon.model.deployment import Deployment
-from daemon.model.enums import JobType, Trigger
+from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import SUBMITTER_SINCE, Job
@@ -22,6 +22,7 @@ from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
+from daemon.server.job_health import HealthIndex
 from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
@@ -129,6 +130,7 @@ class ServerContext:
         self.index_signal = Signal()
         #: blocking queries.
         self.waiters = Waiters()
+        self.health = HealthIndex(state, clock)
 
     async def propose(self, command: Command) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.
@@ -226,13 +228,3 @@ class ServerContext:
             create_time_ns=now,
             modify_time_ns=now,
         )
-
-
-def is_system(job: Job) -> bool:
-    """True for jobs that want one allocation on every node."""
-    return job.type in (JobType.SYSTEM, JobType.SYSBATCH)
-
-
-def is_parent(job: Job) -> bool:
-    """True for jobs that do not run themselves: cron or a dispatch launches children of them."""
-    return job.periodic is not None or job.parameterized_job is not None

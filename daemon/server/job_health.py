@@ -1,21 +1,31 @@
 """The health of a job: whether it does what it is meant to do. The only place that decides this. Pure.
 
 Theory: the status of a job says only whether the servers still have work with it; a job that fits on no node is
-`running`. Health is derived on each read from counters and indexes that the state keeps anyway, never from the
-allocations themselves, so that its cost does not depend on the size of the job. Only `may_complete` needs them.
+`running`. Health follows from counters and indexes that the state keeps anyway, never from the allocations
+themselves, so that its cost does not depend on the size of the job. Only `may_complete` needs them.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
 
 from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, EvalStatus, JobHealth, JobStatus, JobType
+from daemon.model.failure import Failure
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
 from daemon.scheduler.reconcile.classify import stays_complete
-from daemon.server.context import is_parent, is_system
+from daemon.server.clock import Clock
+from daemon.server.job_kinds import is_parent, is_system
+from daemon.state.changes import Changes
+from daemon.state.job_index import JobKey
 from daemon.state.state import State
+
+#: nobody needs to look at such a job.
+FINE = (JobHealth.HEALTHY, JobHealth.ACTIVE, JobHealth.IDLE, JobHealth.COMPLETE, JobHealth.STOPPED)
 
 
 class Counts(NamedTuple):
@@ -63,6 +73,13 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
     if job.stop:
         return JobHealth.STOPPED
     if is_parent(job):
+        # dispatches differ in their input, so the failure of one says little about the job
+        if (
+            job.parameterized_job is None
+            and (row := state.launches(*job.key)) is not None
+            and row.last_failed
+        ):
+            return JobHealth.FAILED
         children = state.children(*job.key)
         return JobHealth.ACTIVE if children is not None and children.active else JobHealth.IDLE
     if _is_batch(job) and job.status == JobStatus.DEAD:
@@ -90,15 +107,52 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
     return JobHealth.DEPLOYING if missing > 0 else JobHealth.HEALTHY
 
 
-def other_inputs(state: State, job: Job, now_ns: int) -> object:
-    """What the health depends on besides the job and its summary: while all three are equal, so is the health.
+class HealthIndex:
+    """Stores the health of each job that was asked for, until a log entry concerns that job."""
 
-    This is much cheaper than the health itself. None for the few jobs whose health depends on more.
-    """
-    if job.reverts_to >= 0 or (job.status == JobStatus.DEAD and job.has_dependencies) or is_parent(job):
-        return None
-    key = job.key
-    return state.latest_deployment(*key), state.services.failing(key), bool(state.restarting(key, now_ns))
+    def __init__(self, state: State, clock: Clock) -> None:
+        self._state = state
+        self._clock = clock
+        self._known: dict[JobKey, JobHealth] = {}
+
+    def observe(self, changes: Changes) -> None:
+        """Consumer of changes."""
+        known = self._known
+        if changes.reset or not known:
+            known.clear()
+            return
+        for before, after in changes.jobs:
+            if (job := after or before) is not None:
+                known.pop(job.key, None)
+                known.pop((job.namespace, job.parent_id), None)
+        rows: list[Any] = [new or old for old, new in (*changes.allocs, *changes.evals, *changes.deployments)]
+        rows += [each for old, new in changes.pairs_of("services") for each in (*old, *new)]
+        for key in (
+            *((each.namespace, each.job_id) for each in (*rows, *changes.blocks) if each),
+            *changes.keys_of("launches"),
+        ):
+            known.pop(key, None)
+
+    def of(self, key: JobKey, job: Job) -> JobHealth:
+        """`job`: the stored job with this key."""
+        if (health := self._known.get(key)) is None:
+            state = self._state
+            health = health_of(state, job, counts_of(state, job, state.summary(*key), self._clock.now_ns()))
+            # this one ends with time
+            if health is not JobHealth.RESTARTING:
+                self._known[key] = health
+        return health
+
+    def jobs(self) -> Mapping[JobKey, JobHealth]:
+        """All jobs but launches."""
+        return {key: self.of(key, job) for key, job, _ in self._state.jobs_from(("", ""), children=False)}
+
+
+def failures_of(state: State, key: JobKey, now_ns: int, *, quotes: bool) -> tuple[Failure, ...]:
+    """A job's history. `quotes`: with the output of tasks."""
+    row = state.table("failures").get(key)
+    found = row.current(state.calendar.day_ns(now_ns)) if row is not None else ()
+    return found if quotes else tuple(replace(each, output="") for each in found)
 
 
 def _when_nothing_runs(job: Job, counts: Counts, *, has_failed: bool) -> JobHealth:

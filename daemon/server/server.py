@@ -154,6 +154,7 @@ class Server:
         log_.attach(
             (
                 self.acl.observe,
+                self.context.health.observe,
                 self._observe,
                 self.watch.observe,
                 handover.observe,

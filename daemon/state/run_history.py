@@ -20,6 +20,8 @@ def with_end(tables: Tables, child: Job, day_ns: int, index: int) -> Launches | 
     if place is None:
         return None
     run = replace(row.runs[place], outcome=_outcome(tables, child), ended_ns=day_ns)
+    if run.outcome == "complete" and tables.feature_level >= Launches.newer["last_success_ns"]:
+        row = replace(row, last_success_ns=day_ns)
     return replace(row, runs=(*row.runs[:place], run, *row.runs[place + 1 :]), modify_index=index)
 
 

@@ -166,6 +166,18 @@ def _kill_member(layout: Layout, pid: int) -> None:
         os.close(fd)
 
 
+def memory_peak(layout: Layout) -> int:
+    """The highest memory usage so far, in bytes; 0 if the kernel does not record it."""
+    name = "memory.max_usage_in_bytes" if layout["version"] == 1 else "memory.peak"
+    for path in layout["dirs"]:
+        try:
+            with open(f"{path}/{name}", encoding="ascii") as file:
+                return int(file.read())
+        except (OSError, ValueError):
+            continue
+    return 0
+
+
 def oom_kills(layout: Layout) -> int:
     """Return how many processes of the groups were killed so far because of the memory limit."""
     for path in layout["dirs"]:

@@ -299,12 +299,9 @@ class Task:
             return
         if self.report_timer is not None:
             self.report_timer.cancel()
-        if (
-            self.layout is not None
-            and group.oom_kills(self.layout)
-            and (status["exit_code"] or status["signal"])
-        ):
-            status["oom_killed"] = True
+        if self.layout is not None and (status["exit_code"] or status["signal"]):
+            status["oom_killed"] = bool(status.get("oom_killed") or group.oom_kills(self.layout))
+            status["memory_peak_bytes"] = group.memory_peak(self.layout)
         status["ended_mono_ns"] = time.monotonic_ns()
         self.save("ending", durable=True, exit=status)
         self.clear(self._on_clear)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from daemon.agent.loop_lag import LoopLag
-from daemon.agent.metrics.names import METRICS
+from daemon.agent.metrics.names import METRICS, figure
 from daemon.api.agent import Figure
 from daemon.model.connect import Traffic
 from daemon.model.errors import Unavailable
@@ -30,13 +30,6 @@ T = TypeVar("T")
 _IN_A_TURN = 500
 #: tasks whose drivers are asked at the same time.
 _AT_ONCE = 16
-
-
-def figure(name: str, value: float, *labels: object) -> Figure:
-    """One value of a metric of the table, with the values of its labels in order."""
-    return Figure(
-        name=name, value=float(value), labels=dict(zip(METRICS[name].labels, map(str, labels), strict=True))
-    )
 
 
 def of_process(pulse: LoopLag, started_s: float) -> Iterator[Figure]:
@@ -56,12 +49,27 @@ def of_process(pulse: LoopLag, started_s: float) -> Iterator[Figure]:
     yield figure("encamp_gc_pause_max_seconds", pauses.recent_s(now_s))
 
 
-async def of_server(server: Server) -> list[Figure]:
+async def of_server(server: Server, jobs_max: int) -> list[Figure]:
     """The server role. What concerns the whole cluster comes from the leader alone, so that sums are right."""
     stats: dict[str, dict[str, Any]] = server.stats()
     found = list(_of_log(stats))
     if "evaluation" in stats:
-        found += [*await of_cluster(server.context.state), *_of_leader(stats)]
+        found += [
+            *await of_cluster(server.context.state),
+            *_of_leader(stats),
+            *await _of_jobs(server, jobs_max),
+        ]
+    return found
+
+
+async def _of_jobs(server: Server, limit: int) -> list[Figure]:
+    from daemon.agent.metrics.jobs import by_importance, of_job
+
+    state, health = server.context.state, server.context.health.jobs() if limit > 0 else {}
+    found = [figure("encamp_jobs_without_metrics", max(0, len(health) - limit))] if health else []
+    async for keys in _in_turns(by_importance(state, health)[:limit]):
+        for job in filter(None, (state.job(*key) for key in keys)):
+            found += of_job(state, job, health[job.key], server.context.clock.now_ns())
     return found
 
 

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from daemon.api.agent import Figure
+
 
 class Metric(NamedTuple):
     """One metric. `labels`: names of its labels, in order."""
@@ -62,6 +64,24 @@ METRICS: dict[str, Metric] = {
         "gauge", "Lost nodes whose replacement is delayed, because many nodes were lost at once"
     ),
     "encamp_jobs": Metric("gauge", "Jobs, without launches of periodic and parameterized ones", ("status",)),
+    "encamp_job_health": Metric(
+        "gauge", "Always 1; a label has the health of the job", ("namespace", "job", "health")
+    ),
+    "encamp_job_allocations": Metric(
+        "gauge", "Allocations of a group by status", ("namespace", "job", "group", "status")
+    ),
+    "encamp_job_last_failure_timestamp_seconds": Metric(
+        "gauge", "When a task of the job or its launches last failed, within seven days", ("namespace", "job")
+    ),
+    "encamp_job_last_success_timestamp_seconds": Metric(
+        "gauge", "When a launch of the job last completed", ("namespace", "job")
+    ),
+    "encamp_job_launch_overdue_seconds": Metric(
+        "gauge",
+        "For how long the due launches of a periodic job have been skipped or waiting",
+        ("namespace", "job"),
+    ),
+    "encamp_jobs_without_metrics": Metric("gauge", "Jobs beyond `telemetry.max_jobs`"),
     "encamp_allocations": Metric(
         "gauge", "Allocations of all jobs; `queued` ones have found no node", ("status",)
     ),
@@ -97,3 +117,10 @@ METRICS: dict[str, Metric] = {
         "counter", "Data from the destination to the source", _LINK
     ),
 }
+
+
+def figure(name: str, value: float, *labels: object) -> Figure:
+    """One value of a metric of the table, with the values of its labels in order."""
+    return Figure(
+        name=name, value=float(value), labels=dict(zip(METRICS[name].labels, map(str, labels), strict=True))
+    )

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Iterator
 
 from daemon.api.agent import Figure
 
-#: our metric, with the value of its only label that must match -> Nomad's names. The values of several are added.
+#: our metric, with the value of its `status` or its only label that must match -> Nomad's names. The values of
+#: several are added.
 NOMAD_NAMES: dict[tuple[str, str], tuple[str, ...]] = {
     ("encamp_raft_last_index", ""): ("nomad.raft.lastIndex",),
     ("encamp_raft_applied_index", ""): ("nomad.raft.appliedIndex",),
@@ -14,6 +15,10 @@ NOMAD_NAMES: dict[tuple[str, str], tuple[str, ...]] = {
     **{
         ("encamp_evaluations", each): (f"nomad.nomad.broker.total_{each}",)
         for each in ("ready", "pending", "waiting")
+    },
+    **{
+        ("encamp_job_allocations", each): (f"nomad.nomad.job_summary.{each}",)
+        for each in ("queued", "starting", "running", "complete", "failed", "lost", "unknown")
     },
     ("encamp_evaluations", "outstanding"): ("nomad.nomad.broker.total_unacked",),
     ("encamp_evaluations", "blocked"): ("nomad.nomad.blocked_evals.total_blocked",),
@@ -40,9 +45,10 @@ def under_nomad_names(figures: Iterable[Figure]) -> Iterator[Figure]:
     """The figures that Nomad has too, with its names and labels."""
     sums: dict[tuple[str, tuple[tuple[str, str], ...]], float] = {}
     for each in figures:
-        word = next(iter(each.labels.values())) if len(each.labels) == 1 else ""
-        labels = (
-            () if word else tuple(("task_group" if k == "group" else k, v) for k, v in each.labels.items())
+        selector = next(iter(each.labels)) if len(each.labels) == 1 else "status"
+        word = each.labels.get(selector, "")
+        labels = tuple(
+            ("task_group" if k == "group" else k, v) for k, v in each.labels.items() if k != selector
         )
         for name in NOMAD_NAMES.get((each.name, word), ()):
             sums[name, labels] = sums.get((name, labels), 0.0) + each.value

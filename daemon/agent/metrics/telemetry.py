@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics import gather
+from daemon.agent.metrics.names import figure
 from daemon.agent.notify import Notifier
 from daemon.aio.scope import Scope
 from daemon.api.agent import Figure
@@ -63,14 +64,12 @@ class Telemetry:
 
         config = self._config
         server, node = self._roles()
-        found = [gather.figure("encamp_info", 1, __version__, config.region, config.datacenter)]
+        found = [figure("encamp_info", 1, __version__, config.region, config.datacenter)]
         found += gather.of_process(self._pulse, self._started_s)
         if expires_ns := self._certificate_expires_ns():
-            found.append(
-                gather.figure("encamp_certificate_remaining_seconds", expires_ns / 1e9 - time.time())
-            )
+            found.append(figure("encamp_certificate_remaining_seconds", expires_ns / 1e9 - time.time()))
         if server is not None:
-            found += await gather.of_server(server)
+            found += await gather.of_server(server, config.telemetry.max_jobs)
         if node is not None:
             found += await gather.of_node(node, with_tasks=config.telemetry.publish_allocation_metrics)
         return found

@@ -89,7 +89,10 @@ def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key,
             each.eval_id = ""
     places = {each.key._replace(name="") for each in jobs}
     listed = {
-        place._replace(name=stub.id): stub.health
+        # only its next launch can repair a periodic job, so a failed one does not fail the run
+        place._replace(name=stub.id): JobHealth.IDLE
+        if stub.periodic and stub.health == JobHealth.FAILED
+        else stub.health
         for place in places
         for page in session.pages(JOB_LIST, allow_stale=False, **place.at(session))
         for stub in page.jobs

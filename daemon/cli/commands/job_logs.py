@@ -6,6 +6,7 @@ import re
 import shlex
 import sys
 import time
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -102,12 +103,8 @@ class _Logs:
 
     def run(self) -> None:
         """Print all output that matches the options."""
-        started = self._targets(first=True)
+        started = self._targets(first=True) or self._of_newest_launch()
         if not started:
-            if launched := self._launched():
-                raise NotFound(
-                    f'job "{self._job_id}" only launches other jobs; read their logs instead: {launched}'
-                )
             raise NotFound(
                 f'job "{self._job_id}" has no output yet; `encamp job why {shlex.quote(self._job_id)}` says why'
             )
@@ -156,11 +153,23 @@ class _Logs:
         for output in queue[:room]:
             output.resume()
 
-    def _launched(self) -> str:
-        """The `job logs` commands for the newest launches of a periodic or parameterized job."""
-        row = self._session.call(JOB_GET, id=self._job_id, namespace=self._namespace).launches
-        newest = [run.job_id for run in (row.runs if row is not None else ()) if run.job_id][:3]
-        return ", ".join(f"`encamp job logs {shlex.quote(id_)}`" for id_ in newest)
+    def _of_newest_launch(self) -> list[tuple[Allocation, str, str]]:
+        """For a periodic or parameterized job: turn to the newest launch that has output."""
+        parent = self._job_id
+        row = self._session.call(JOB_GET, id=parent, namespace=self._namespace).launches
+        for run in row.runs if row is not None else ():
+            self._job_id = run.job_id
+            with suppress(NotFound):
+                if run.job_id and (found := self._targets(first=True)):
+                    self._session.console.note(f"Showing the launch {run.job_id}")
+                    return found
+        self._job_id = parent
+        if row is not None and any(each.ended_ns for each in row.runs):
+            raise NotFound(
+                f'no launch of "{parent}" has logs any more; `encamp job failures {shlex.quote(parent)}` has '
+                f"their last errors"
+            )
+        return []
 
     def _targets(self, *, first: bool) -> list[tuple[Allocation, str, str]]:
         """(allocation, task, output) of all outputs that are not open yet, oldest allocation first."""

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import time
+
 import click
 
 from daemon.api.jobs import JOB_WHY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
+from daemon.cli.views.failures import recent
 from daemon.cli.views.why import why as view
 from daemon.cli.with_session import with_session
 
@@ -24,4 +27,6 @@ def why(session: Session, job: str, as_json: bool) -> None:
     """
     stub = resolve.job(session, job)
     answer = session.call(JOB_WHY, id=stub.id, namespace=stub.namespace)
-    session.show(answer, view, as_json=as_json)
+    session.show(
+        answer, [*view(answer), *recent(answer.id, answer.failures, time.time_ns())], as_json=as_json
+    )

@@ -18,6 +18,7 @@ from daemon.cli.text import many
 from daemon.cli.views import deployments as deployment_view
 from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
+from daemon.cli.views.failures import recent
 from daemon.cli.views.metrics import failures
 from daemon.model.errors import EncampError
 
@@ -50,6 +51,7 @@ def show(
             "Job": answer.job,
             "Health": answer.health,
             "HealthDescription": answer.health_description,
+            "Failures": answer.failures,
             "Launches": answer.launches,
             "NextLaunch": answer.next_launch_ns,
             "Children": answer.children,
@@ -66,6 +68,7 @@ def show(
     console.lines(launch_view.launches(answer, time.time_ns()))
     console.section("Launches", launch_view.runs(answer, all_=verbose))
     console.section("Summary", view.summary(answer.summary))
+    console.lines(recent(stub.id, answer.failures, time.time_ns()))
     if with_evals or verbose:
         console.section("Evaluations", view.eval_table(evals, verbose=verbose))
     blocked = view.placement_failure(evals)

@@ -7,9 +7,10 @@ import { files } from "./files.js";
 import { bytes, megahertz, MIB, plural, sentence, short } from "./format.js";
 import { logs } from "./logs.js";
 import { to } from "./page.js";
+import { shell } from "./shell.js";
 import { ago, badge, card, empty, facts, heading, link, mono, muted, sampled, table, tabs, trend } from "./widgets.js";
 
-const TABS = [["Overview", ""], ["Logs", "logs"], ["Files", "fs"]];
+const TABS = [["Overview", ""], ["Logs", "logs"], ["Files", "fs"], ["Shell", "shell"]];
 const MEASURE_MS = 2000;
 
 export async function allocation(page, prefix, tab = "") {
@@ -17,7 +18,7 @@ export async function allocation(page, prefix, tab = "") {
   const { ID: id, Namespace: namespace } = alloc;
   page.title = alloc.Name;
   const [body] = await Promise.all([
-    ({ logs, fs: files }[tab] ?? tasks)(page, () => alloc),
+    ({ logs, fs: files, shell }[tab] ?? tasks)(page, () => alloc),
     // the logs have two streams already
     page.watch(tab === "logs" ? [] : [`Allocation:${id}`], namespace, async () => (alloc = await page.get(path`allocation/${id}`))),
     page.askRights(namespace),

@@ -4,12 +4,14 @@ import { optional, path } from "./api.js";
 import { h } from "./dom.js";
 import { bytes, megahertz, MIB, number, plural, sentence, short, sum, tone } from "./format.js";
 import { deploymentActions, jobActions, revert, scale } from "./job_actions.js";
+import { failureCards, recentFailures } from "./failures.js";
+import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
 import { to } from "./page.js";
 import { instances } from "./services.js";
 import { ago, badge, card, diff, empty, facts, heading, link, meter, mono, muted, notice, outside, pairs, source, table, tabs } from "./widgets.js";
 
-const TABS = ["", "versions", "definition", "deployments", "evaluations", "services"];
+const TABS = ["", "logs", "failures", "versions", "definition", "deployments", "evaluations", "services"];
 const TABLES = { "": "allocs", deployments: "deployments", evaluations: "evals" };
 const GROUPS_MAX = 100;
 
@@ -30,11 +32,17 @@ export async function job(page, name, tab) {
   page.title = id;
   const read = (part, query) => page.get(path`job/${id}` + part, { namespace, ...query });
   let job, why, deployment, more;
+  if (!(await optional(read("")))) {
+    // the history outlasts its job; without one, this request shows why the job cannot be read
+    more = await read("/failures");
+    return () => [heading(id, { crumbs: [link(to.page("jobs"), "Jobs")], note: "This job was garbage collected." }), failureCards(more)];
+  }
 
   async function load() {
     [job, why, deployment] = await Promise.all([read(""), read("/why"), read("/deployment")]);
     if (tab === "versions") more = await read("/versions", { diffs: true });
     if (tab === "definition") more = await definition(page, job);
+    if (tab === "failures") more = await read("/failures");
     if (tab === "services") more = await read("/services", { all: true });
     if (!tab && launches(job)) more = await page.get("jobs", { namespace, prefix: `${id}/`, per_page: 50, reverse: true });
   }
@@ -49,10 +57,12 @@ export async function job(page, name, tab) {
 
   const bodies = {
     "": () => [
-      whyCard(why), deploymentCard(page, deployment), groupsCard(page, job, why),
+      whyCard(why), recentFailures(job, why.Failures), deploymentCard(page, deployment), groupsCard(page, job, why),
       launches(job) ? launchesCard(more) : rows(),
       job.Meta && Object.keys(job.Meta).length > 0 && card("Meta", pairs(job.Meta)),
     ],
+    logs: tab === "logs" && jobLogs(page, job, launches(job)),
+    failures: () => failureCards(more),
     versions: () => more.Versions.map((each, at) => versionCard(page, job, each, more.Diffs?.[at])),
     definition: () => [outdated(job, more), card(`Version ${more.Version}`, source(more.Source))],
     deployments: () => [deploymentCard(page, deployment), rows()],
@@ -68,6 +78,7 @@ export async function job(page, name, tab) {
       ["Type", job.Type], ["Version", job.Version], ["Submitted", ago(job.SubmitTime)], ["Priority", job.Priority],
       ["Datacenters", job.Datacenters?.join(", ")], ["Node pool", job.NodePool],
       ["Schedule", job.Periodic && mono(job.Periodic.Spec || job.Periodic.Specs?.join(", "))],
+      ["Next launch", why.NextLaunch > 0 && ago(why.NextLaunch)],
       ["Launched by", job.ParentID && link(to.job(job.ParentID, namespace), job.ParentID)],
       ["Links", job.UI?.Links?.map((each) => [outside(each.URL, each.Label || each.URL), " "])],
     ]),

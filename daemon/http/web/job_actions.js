@@ -25,6 +25,10 @@ export function jobActions(page, job, why) {
   const launches = job.Periodic || job.ParameterizedJob;
   return [
     edit,
+    job.Periodic && !job.ParameterizedJob && action(page, "Launch now", "Periodic.Force", {
+      title: `Launch ${job.ID} now?`, body: h("p", "It is launched even if an earlier launch still runs. Its schedule stays the same."),
+      work: () => change(job, "/periodic/force").then(() => `${job.ID} was launched.`),
+    }, "primary"),
     job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
     job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Allocations.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),

@@ -80,6 +80,7 @@ class Exited(Input, frozen=True, kw_only=True):
     ended_ns: int = 0
     #: the last lines that it wrote to standard error, if the job allows to report them.
     stderr: str = ""
+    memory_limit_mb: int = 0
     #: it was started before the machine was rebooted.
     rebooted: bool = False
     jitter: float = 0.0

@@ -234,7 +234,11 @@ class TaskCore:
             return self._restarted(now_ns, task_events.REBOOTED, After.LAUNCH)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)
-        self._event(task_events.terminated(at_ns, input.result, input.stderr if is_failure else ""))
+        self._event(
+            task_events.terminated(
+                at_ns, input.result, input.stderr if is_failure else "", input.memory_limit_mb
+            )
+        )
         return self._ended(
             now_ns,
             successful=input.result.successful and self.record.after != After.FAILED,

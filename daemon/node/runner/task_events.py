@@ -5,7 +5,16 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.tasks import ENDED_AGENT, OTHER_RESTARTS, REQUESTED, STDERR, EventType, TaskEvent, TaskState
+from daemon.model.tasks import (
+    ENDED_AGENT,
+    MEMORY_PEAK,
+    OTHER_RESTARTS,
+    REQUESTED,
+    STDERR,
+    EventType,
+    TaskEvent,
+    TaskState,
+)
 from plugins.driver import ExitResult
 
 #: events kept for each task.
@@ -89,16 +98,27 @@ def started(now_ns: int) -> TaskEvent:
     return TaskEvent(type=EventType.STARTED, time_ns=now_ns, display_message="Task started")
 
 
-def terminated(now_ns: int, result: ExitResult, stderr: str = "") -> TaskEvent:
+def terminated(now_ns: int, result: ExitResult, stderr: str = "", memory_limit_mb: int = 0) -> TaskEvent:
     """The task has ended, with its result. `stderr`: the last lines that it wrote to standard error."""
     # an error without an exit code means that the exit code is unknown
-    parts = [f"Exit Code: {result.exit_code}"] if result.exit_code or not result.error else []
+    parts = (
+        [f"Exit Code: {result.exit_code}"]
+        if result.exit_code or not (result.error or result.oom_killed)
+        else []
+    )
     details = {"exit_code": str(result.exit_code), "signal": str(result.signal)}
     if result.signal:
         parts.append(f"Signal: {result.signal}")
     if result.oom_killed:
         parts.append("the kernel killed it because it used more memory than its limit (OOM)")
         details["oom_killed"] = "true"
+        parts += [
+            f"{word} {mb} MiB"
+            for word, mb in (("peak", result.memory_peak_bytes >> 20), ("limit", memory_limit_mb))
+            if mb > 0
+        ]
+    if result.memory_peak_bytes:
+        details[MEMORY_PEAK] = str(result.memory_peak_bytes)
     if result.error:
         parts.append(result.error)
         details["exit_message"] = result.error

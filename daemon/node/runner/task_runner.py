@@ -239,12 +239,14 @@ class TaskRunner:
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
         stderr = "" if result.successful else await self._last_lines()
+        given = self.context.placed().alloc.allocated_resources.tasks.get(self._name)
         self._post(
             i.Exited(
                 attempt=attempt,
                 result=result,
                 ended_ns=ended_ns,
                 stderr=stderr,
+                memory_limit_mb=given.memory_max_mb or given.memory_mb if given else 0,
                 rebooted=rebooted,
                 jitter=self._deps.random_.random(),
             )

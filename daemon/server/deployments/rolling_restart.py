@@ -15,7 +15,8 @@ from daemon.model.enums import ClientStatus, DesiredStatus, TaskStateName
 from daemon.model.job import TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.model.service import Health, ServiceInstance
-from daemon.server.context import ServerContext, is_system
+from daemon.server.context import ServerContext
+from daemon.server.job_kinds import is_system
 
 #: how long a permission counts while nothing is heard of its restart.
 GRANT_NS = 60 * NS_PER_S

@@ -13,7 +13,8 @@ from daemon.model.enums import Trigger
 from daemon.model.job import Job
 from daemon.model.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
-from daemon.server.context import ServerContext, is_parent
+from daemon.server.context import ServerContext
+from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.server.why.job import explained

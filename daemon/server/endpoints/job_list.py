@@ -21,8 +21,9 @@ from daemon.model.job import Job
 from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext, is_parent
-from daemon.server.job_health import counts_of, health_of, other_inputs, revert_notice
+from daemon.server.context import ServerContext
+from daemon.server.job_health import failures_of, revert_notice
+from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, find_pool, namespace_of
 from daemon.state.job_index import JobKey
@@ -39,7 +40,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, object, msgspec.Raw]] = {}
+        self._shown: dict[JobKey, tuple[Job, JobSummary, JobHealth, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -64,7 +65,7 @@ class JobListEndpoints:
         def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
-            token, now_ns = "", self._context.clock.now_ns()
+            token = ""
             for key, job, summary in self._found(request, call):
                 if pool and job.node_pool != pool:
                     continue
@@ -72,9 +73,9 @@ class JobListEndpoints:
                     token = _JOINT.join(key)
                     break
                 if request.whole:
-                    taken.append(self._whole(job, summary, now_ns, call))
+                    taken.append(self._whole(job, summary, call))
                 else:
-                    taken.append(self._stub(key, job, summary, now_ns))
+                    taken.append(self._stub(key, job, summary))
             found: dict[str, Any] = {"whole" if request.whole else "jobs": tuple(taken)}
             return api.JobListResponse(index=state.table_index("jobs"), next_token=token, **found)
 
@@ -95,31 +96,28 @@ class JobListEndpoints:
                 if not parent or parent == job.parent_id:
                     yield found
 
-    def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
+    def _stub(self, key: JobKey, job: Job, summary: JobSummary) -> msgspec.Raw:
         """The kept stub, if nothing that it was made from has changed since."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
             self._shown.clear()
-        known, inputs = self._shown.get(key), other_inputs(self._context.state, job, now_ns)
-        if known is not None and known[0] is job and known[1] is summary and known[2] == inputs:
+        known, health = self._shown.get(key), self._context.health.of(key, job)
+        if known is not None and known[0] is job and known[1] is summary and known[2] is health:
             return known[3]
-        stub = msgspec.Raw(encode(self._new_stub(job, summary, self._health(job, summary, now_ns))))
-        if inputs is not None:
+        stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
+        # that of a parent also has the counts of its children
+        if not is_parent(job):
             if len(self._shown) >= SHOWN_MAX:
                 self._shown.clear()
-            self._shown[key] = job, summary, inputs, stub
+            self._shown[key] = job, summary, health, stub
         return stub
 
-    def _whole(self, job: Job, summary: JobSummary, now_ns: int, call: Call) -> msgspec.Raw:
+    def _whole(self, job: Job, summary: JobSummary, call: Call) -> msgspec.Raw:
         shown = (
             job if call.rights.has("read-job", job.namespace) else replace(job, task_groups=(), payload=b"")
         )
-        stub = self._new_stub(job, summary, self._health(job, summary, now_ns))
+        stub = self._new_stub(job, summary, self._context.health.of(job.key, job))
         return msgspec.Raw(encode(api.WholeJobStub(**asdict(stub), encoded_job=encode(shown))))
-
-    def _health(self, job: Job, summary: JobSummary, now_ns: int) -> JobHealth:
-        state = self._context.state
-        return health_of(state, job, counts_of(state, job, summary, now_ns))
 
     def _new_stub(self, job: Job, summary: JobSummary, health: JobHealth) -> api.JobStub:
         return api.JobStub(
@@ -200,7 +198,8 @@ class JobListEndpoints:
                 launches=self._with_pending(launches),
                 next_launch_ns=next_ns(job, launches, self._context.clock.wall_ns()),
                 children=self._children(job),
-                health=self._health(job, state.summary(*key), self._context.clock.now_ns()).value,
+                health=self._context.health.of(key, job).value,
+                failures=failures_of(state, key, self._context.clock.now_ns(), quotes=False),
                 health_description=revert_notice(state, job),
             )
 

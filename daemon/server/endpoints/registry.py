@@ -25,6 +25,7 @@ from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.events import EventEndpoints
+from daemon.server.endpoints.failures import FailureEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.https import HttpsEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
@@ -98,6 +99,7 @@ def endpoints(parts: Parts) -> list[object]:
         DiskEndpoints(context, parts.to_node),
         EvalEndpoints(context, leader),
         EventEndpoints(context, parts.changes),
+        FailureEndpoints(context, leader),
         HeartbeatEndpoints(context, leader, parts.connections),
         HttpsEndpoints(context, parts.authorities),
         jobs,

@@ -13,8 +13,8 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
+from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import require_places
 from daemon.server.queries import blocking, find_job, listed, page

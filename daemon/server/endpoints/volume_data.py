@@ -30,8 +30,9 @@ from daemon.model.volume import (
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
-from daemon.server.context import ServerContext, is_parent
+from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import PlainEndpoints
+from daemon.server.job_kinds import is_parent
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.routing.to_node import NodeRouter

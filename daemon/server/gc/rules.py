@@ -8,7 +8,8 @@ writes are split, so that no log entry becomes too large.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import heapq
+from collections.abc import Generator, Iterator, Set
 
 import msgspec
 
@@ -26,6 +27,7 @@ from daemon.model.enums import (
     NodeStatus,
 )
 from daemon.model.evaluation import Evaluation
+from daemon.model.failure import FAILURES_KEPT_NS
 from daemon.model.job import Job
 from daemon.state.commands import Collect
 from daemon.state.job_versions import VERSIONS_KEPT
@@ -43,6 +45,8 @@ class Ages(msgspec.Struct, frozen=True, kw_only=True):
     job_ns: int
     deployment_ns: int
     node_ns: int
+    #: of the last failed allocations of each group, whose logs stay on their nodes as long.
+    failed_ns: int = 0
 
     @classmethod
     def of(cls, settings: ServerSettings) -> Ages:
@@ -53,6 +57,7 @@ class Ages(msgspec.Struct, frozen=True, kw_only=True):
             job_ns=int(settings.job_gc_threshold_s * NS_PER_S),
             deployment_ns=int(settings.deployment_gc_threshold_s * NS_PER_S),
             node_ns=int(settings.node_gc_threshold_s * NS_PER_S),
+            failed_ns=FAILURES_KEPT_NS,
         )
 
     @classmethod
@@ -63,6 +68,7 @@ class Ages(msgspec.Struct, frozen=True, kw_only=True):
 
 #: number of objects to check before other tasks of the event loop run.
 _AT_ONCE = 500
+_FAILED_KEPT = 2
 
 Step = Iterator[Collect | None]
 
@@ -72,8 +78,17 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
 
     None means that the caller should let other tasks run. The state may change meanwhile; apply checks again.
     """
-    yield from _evaluations(state, now_ns, ages)
-    yield from _jobs(state, now_ns, ages)
+    kept = yield from _last_failed(state, now_ns, ages)
+    yield from _evaluations(state, now_ns, ages, {each.id for each in kept})
+    yield from _jobs(state, now_ns, ages, {(each.namespace, each.job_id) for each in kept})
+    day_ns = state.calendar.day_ns(now_ns)
+    expired = [
+        (each.namespace, each.job_id)
+        for each in state.table("failures").values()
+        if each.current(day_ns) != each.failures
+    ]
+    if expired:
+        yield Collect(time_ns=now_ns, failures=tuple(sorted(expired)[:JOBS_PER_WRITE]))
     deployments: list[str] = []
     for checked, row in enumerate(list(state.deployments()), 1):
         if checked % _AT_ONCE == 0:
@@ -93,7 +108,28 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
         yield Collect(time_ns=now_ns, nodes=nodes)
 
 
-def _evaluations(state: State, now_ns: int, ages: Ages) -> Step:
+def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None, list[Allocation]]:
+    """The allocations that people will ask about. The launches of a job count as that job."""
+    by_group: dict[tuple[str, str, str], list[Allocation]] = {}
+    for checked, job in enumerate(list(state.jobs()) if ages.failed_ns else (), 1):
+        if checked % _AT_ONCE == 0:
+            yield None
+        if job.stop or not any(each.failed for each in state.summary(*job.key).summary.values()):
+            continue
+        for alloc in state.allocs_by_job(*job.key):
+            if alloc.client_status == ClientStatus.FAILED and not _old(alloc, now_ns, ages.failed_ns):
+                by_group.setdefault((job.namespace, job.parent_id or job.id, alloc.task_group), []).append(
+                    alloc
+                )
+        yield None
+    newest = (
+        heapq.nlargest(_FAILED_KEPT, each, lambda alloc: (alloc.modify_index, alloc.id))
+        for each in by_group.values()
+    )
+    return [alloc for each in newest for alloc in each]
+
+
+def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
     evals: list[str] = []
     allocs: list[str] = []
     checked = 0
@@ -103,8 +139,8 @@ def _evaluations(state: State, now_ns: int, ages: Ages) -> Step:
         if checked >= _AT_ONCE:
             checked = 0
             yield None
-        allocs.extend(its_allocs)
-        if gone:
+        allocs.extend(each for each in its_allocs if each not in kept)
+        if gone and kept.isdisjoint(its_allocs):
             evals.append(evaluation.id)
     ids = [(True, id_) for id_ in evals] + [(False, id_) for id_ in allocs]
     for start in range(0, len(ids), IDS_PER_WRITE):
@@ -116,7 +152,7 @@ def _evaluations(state: State, now_ns: int, ages: Ages) -> Step:
         )
 
 
-def _jobs(state: State, now_ns: int, ages: Ages) -> Step:
+def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> Step:
     """Delete jobs with all that belongs to them. An entry deletes at most IDS_PER_WRITE rows, or one job."""
     part: list[tuple[str, str]] = []
     rows = 0
@@ -126,7 +162,7 @@ def _jobs(state: State, now_ns: int, ages: Ages) -> Step:
     for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if _job(state, job, now_ns, ages):
+        if job.key not in kept and _job(state, job, now_ns, ages):
             ended.append(job)
         elif job.has_dependencies and not job.stop:
             needed |= {

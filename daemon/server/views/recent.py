@@ -1,4 +1,4 @@
-"""Recent events: nodes that come and go, new versions of jobs, ends of deployments. Pure."""
+"""Recent events: nodes that come and go, new versions of jobs, ends of deployments, failures. Pure."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from itertools import islice
 from daemon.api.rights import Rights
 from daemon.api.views import RecentEvent
 from daemon.model.deployment import TERMINAL
+from daemon.model.failure import JobFailures
 from daemon.server.views.tables import node_status
 from daemon.state.changes import Changes
+from daemon.state.state import State
 
 SHOWN = 20
+_FAILED_SHOWN = 4
 #: more than are shown, so that a busy team does not push out the notes of all others.
 KEPT = 256
 
@@ -22,6 +25,7 @@ class RecentEvents:
     def __init__(self) -> None:
         #: each with the capability that it needs, and its namespace.
         self._notes: deque[tuple[str, str, RecentEvent]] = deque(maxlen=KEPT)
+        self._failed: tuple[int, list[JobFailures]] = 0, []
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
@@ -58,11 +62,25 @@ class RecentEvents:
             )
         )
 
-    def read(self, rights: Rights) -> tuple[RecentEvent, ...]:
-        """The latest notes that a watcher may read, the newest first; their times are those of the cluster."""
-        return tuple(
-            islice(
-                (note for capability, namespace, note in self._notes if rights.has(capability, namespace)),
-                SHOWN,
+    def read(self, rights: Rights, state: State) -> tuple[RecentEvent, ...]:
+        """The latest failures, and then notes, that a watcher may read; their times are those of the cluster.
+
+        Each job's last failure comes from the state, so a crash loop has one line, which a night of launches cannot
+        displace.
+        """
+        if self._failed[0] != (index := state.table_index("failures")):
+            self._failed = (
+                index,
+                sorted(state.table("failures").values(), key=lambda each: -each.failures[0].last_ns),
             )
-        )
+        ahead_ns, found = state.calendar.ahead_ns(state.time_ns), []
+        for row in islice(
+            (each for each in self._failed[1] if rights.has("read-job", each.namespace)), _FAILED_SHOWN
+        ):
+            last = row.failures[0]
+            text = f"job {row.job_id}, {last.subject}: {last.message}" + (
+                f" ({last.count} times)" if last.count > 1 else ""
+            )
+            found.append(RecentEvent(time_ns=last.last_ns - ahead_ns, status="failed", text=text))
+        notes = (note for capability, namespace, note in self._notes if rights.has(capability, namespace))
+        return (*found, *islice(notes, SHOWN - len(found)))

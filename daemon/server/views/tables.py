@@ -28,13 +28,12 @@ from daemon.model.patterns import compile_re2
 from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
-from daemon.server.job_health import counts_of, health_of
+from daemon.server.job_health import FINE, counts_of, health_of
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 #: the most allocations or evaluations that one view searches.
 LOOKED_AT = 2000
-_FINE = (JobHealth.HEALTHY, JobHealth.ACTIVE, JobHealth.IDLE, JobHealth.COMPLETE, JobHealth.STOPPED)
 
 Row = tuple[Any, ...]
 #: whether the watcher has asked for a namespace, and may read it.
@@ -69,7 +68,7 @@ def _job(job: Job, summary: JobSummary, state: State, now_ns: int) -> Row:
     health = health_of(state, job, counts)
     working = counts.running - counts.restarting
     # the overview lists jobs by this number, so it is positive exactly for those that need attention
-    is_fine = health in _FINE or (
+    is_fine = health in FINE or (
         health == JobHealth.PENDING and job.type in (JobType.BATCH, JobType.SYSBATCH)
     )
     missing = 0 if is_fine else max(counts.wanted - working, int(health != JobHealth.DEPLOYING))

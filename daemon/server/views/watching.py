@@ -194,7 +194,8 @@ class Views:
             servers=self._known_servers(),
             overview=overview,
             lately=tuple(
-                replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read(call.rights)
+                replace(each, time_ns=day_ns(each.time_ns))
+                for each in self._news.read(call.rights, self._context.state)
             ),
             columns=TABLES[spec.table].columns if spec.table in TABLES else (),
             rows=rows,

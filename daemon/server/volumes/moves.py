@@ -35,7 +35,7 @@ from daemon.scheduler.explain.nearest import Shortfall
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place import Placer
 from daemon.scheduler.usage import group_usage
-from daemon.server.context import is_system
+from daemon.server.job_kinds import is_system
 from daemon.server.volumes.placement import VolumesByNode, out_of_reach, too_old, why_not
 from daemon.state.state import State
 

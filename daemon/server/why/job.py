@@ -22,8 +22,8 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.scheduler.explain.explain import explain_metric
-from daemon.server.context import is_parent, is_system
-from daemon.server.job_health import counts_of, health_of, revert_notice
+from daemon.server.job_health import counts_of, failures_of, health_of, revert_notice
+from daemon.server.job_kinds import is_parent, is_system
 from daemon.server.mesh import upstream_lines
 from daemon.server.why.reasons import (
     current_deployment,
@@ -73,9 +73,15 @@ def why(
 ) -> JobWhyResponse:
     """The whole answer for one job. `with_chains`: also what its groups wait for; `quotes`: what failed tasks wrote."""
     health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
-    answer = JobWhyResponse(index=state.index, id=job.id, status=job.status.value, health=health.value)
+    answer = JobWhyResponse(
+        index=state.index,
+        id=job.id,
+        status=job.status.value,
+        health=health.value,
+        failures=failures_of(state, job.key, now_ns, quotes=False),
+    )
     if is_parent(job) and not job.stop:
-        return replace(answer, ok=True, headline=of_launches(state, job))
+        return _of_parent(state, job, answer)
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
     blocked = next(
         (e for e in evals if e.status == EvalStatus.BLOCKED and (e.failed_tg_allocs or not e.awaited)), None
@@ -116,6 +122,24 @@ def why(
         headline=headline or _headline(job, groups, health, behind=is_behind(job, allocs)),
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
+    )
+
+
+def _of_parent(state: State, job: Job, answer: JobWhyResponse) -> JobWhyResponse:
+    row, headline = state.launches(*job.key), of_launches(state, job)
+    run = row.last_failed if row is not None and answer.health == JobHealth.FAILED else None
+    if run is not None:
+        cause = next(
+            (
+                f" ({each.subject}: {each.message})"
+                for each in answer.failures
+                if each.launch_id == run.job_id
+            ),
+            "",
+        )
+        headline = f"its last launch, {run.job_id}, failed{cause}. It is {headline}"
+    return replace(
+        answer, ok=run is None, headline=headline, next_launch_ns=row.next_ns if row is not None else 0
     )
 
 

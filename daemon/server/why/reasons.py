@@ -22,9 +22,9 @@ from daemon.model.node import Node
 from daemon.model.scopes import ALL
 from daemon.model.service import Health
 from daemon.scheduler.reconcile.run_limits import finished_and_active
-from daemon.server.context import is_system
 from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
+from daemon.server.job_kinds import is_system
 from daemon.server.mass_loss.rules import losses, release_times
 from daemon.state.state import State
 from plugins.durations import format_duration

@@ -84,6 +84,11 @@ class AllocTable:
         patch = self.patches.get(slot)
         return self._from_block(slot) if patch is None else self._read_bare(patch)
 
+    def packed_states(self, alloc_id: str) -> bytes:
+        """The task states of a stored allocation; see task_packing."""
+        row: Row | None = self.rows.get(alloc_id) or self.patches.get(self._ids.locate(alloc_id))
+        return row.task_states if row is not None else b""
+
     def __contains__(self, alloc_id: str) -> bool:
         return alloc_id in self.rows or self._ids.locate(alloc_id) != NO_SLOT
 

@@ -33,6 +33,7 @@ _WINDOW_BITS = 12
 #: packed states with a restart are longer than this, and those of one task that simply runs are mostly shorter.
 _RESTART_BYTES_MIN = 56
 _RESTARTING = EventType.RESTARTING.encode()
+_MAX_RUN = EventType.MAX_RUN_DURATION.encode()
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
 
@@ -84,6 +85,12 @@ def unpack_states(data: bytes) -> dict[str, TaskState]:
 def mentions_restart(data: bytes) -> bool:
     """False when no task has a restart among its events. Far cheaper than unpacking."""
     return len(data) > _RESTART_BYTES_MIN and _RESTARTING in _inflated(data)
+
+
+def mentions_failure(data: bytes) -> bool:
+    """False when no restart policy and no time limit has acted on any task."""
+    text = _inflated(data) if len(data) > _RESTART_BYTES_MIN else b""
+    return _RESTARTING in text or _MAX_RUN in text
 
 
 def _inflated(data: bytes) -> bytes:

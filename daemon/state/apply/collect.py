@@ -6,6 +6,8 @@ An id that no longer exists is not an error.
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
 from daemon.model.job import Job
 from daemon.state.apply.draft import Draft, applies
@@ -42,6 +44,11 @@ def apply_collect(draft: Draft, command: Collect) -> None:
         _collect_deployment(draft, deployment_id)
     for node_id in command.nodes:
         _collect_node(draft, node_id)
+    for row in filter(None, map(tables.failures.get, command.failures)):
+        if current := row.current(draft.day_ns):
+            draft.put(tables.failures, replace(row, failures=current))
+        else:
+            draft.remove(tables.failures, (row.namespace, row.job_id))
     tables.allocs.tidy()
 
 
@@ -61,9 +68,9 @@ def _collect_job(draft: Draft, key: tuple[str, str]) -> None:
 
 
 def purge_with_evaluations(draft: Draft, job: Job) -> None:
-    """Remove a job that has ended, and leave nothing of it."""
+    """Remove a job that has ended, and leave nothing of it but its failure history."""
     evals = draft.tables.evals_of_job(job.key)
-    purge_job(draft, job)
+    purge_job(draft, job, keeps_failures=True)
     for evaluation in evals:
         draft.remove_eval(evaluation)
 

@@ -15,6 +15,7 @@ from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.deployment import Deployment
 from daemon.model.enums import EvalStatus, JobStatus, JobType, NodeStatus
 from daemon.model.evaluation import Evaluation
+from daemon.model.failure import FAILURES_SINCE
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
@@ -24,6 +25,7 @@ from daemon.state.allocs.table import JobKey
 from daemon.state.apply.plain_draft import PlainDraft
 from daemon.state.changes import Changes
 from daemon.state.commands.base import Command
+from daemon.state.failures import with_failures
 from daemon.state.job_status import derived_status
 from daemon.state.job_versions import trimmed_versions
 from daemon.state.quotas import QuotaLedger
@@ -181,6 +183,10 @@ class Draft(PlainDraft):
     def put_alloc(self, before: Allocation, after: Allocation, states: bytes = b"") -> None:
         """Replace an allocation; its task states only when new ones are given (see task_packing)."""
         before, after = without_states(before), without_states(after)
+        if self.tables.feature_level >= FAILURES_SINCE and (
+            history := with_failures(self.tables, before, after, states, self.day_ns, self.index)
+        ):
+            self.put(self.tables.failures, history)
         if kept := self.tables.allocs.change(before, after, states):
             self.changes.task_states[after.id] = kept
         _note(self._allocs, after.id, before, after)

@@ -155,8 +155,10 @@ def apply_jobs_purge(draft: Draft, command: JobsPurge) -> None:
             purge_job(draft, job)
 
 
-def purge_job(draft: Draft, job: Job) -> None:
+def purge_job(draft: Draft, job: Job, *, keeps_failures: bool = False) -> None:
     """Remove a job, its versions and allocations; its open evaluations end."""
+    if not keeps_failures:
+        draft.remove(draft.tables.failures, job.key)
     allocs = list(draft.tables.allocs.by_job(job.key))
     draft.tables.allocs.expect([alloc.id for alloc in allocs])
     for alloc in allocs:

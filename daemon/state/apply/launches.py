@@ -46,6 +46,7 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
             last_ns=last_ns,
             next_ns=planned,
             runs=runs,
+            last_success_ns=row.last_success_ns if row is not None else 0,
             modify_index=draft.index,
         ),
     )

@@ -93,6 +93,8 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             purge_with_evaluations(draft, job)
         forget_namespace(draft, name)
         forget_intentions(draft, name)
+        for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
+            draft.remove(tables.failures, (name, job_id))
         for job_id in sorted(each.job_id for each in tables.bindings.values() if each.namespace == name):
             draft.remove(tables.bindings, (name, job_id))
         for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):

@@ -78,11 +78,15 @@ class RestoreEnd(Command, frozen=True, kw_only=True):
 class Collect(Command, frozen=True, kw_only=True):
     """Garbage collection: delete what is listed. An id that no longer exists is not an error."""
 
+    newer: ClassVar[dict[str, int]] = {"failures": 4}
+
     evals: tuple[str, ...] = ()
     allocs: tuple[str, ...] = ()
     jobs: tuple[tuple[str, str], ...] = ()
     nodes: tuple[str, ...] = ()
     deployments: tuple[str, ...] = ()
+    #: the jobs whose histories have expired failures.
+    failures: tuple[tuple[str, str], ...] = ()
 
 
 class AuthoritySet(Command, frozen=True, kw_only=True):

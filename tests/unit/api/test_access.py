@@ -133,6 +133,7 @@ Job.Deployments                     read-job                     operator reader
 Job.Deregister                      deregister-job               operator
 Job.Dispatch                        dispatch-job                 operator
 Job.Evaluate                        evaluate-job                 operator
+Job.Failures                        read-job                     operator reader
 Job.GetJob                          read-job                     operator reader
 Job.GetJobSubmission                read-job                     operator reader
 Job.GetJobSummary                   read-job                     operator reader

@@ -48,7 +48,7 @@ LEAST = {
     "read-job": """Alloc.GetServiceRegistrations Job.GetServiceRegistrations
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
-        Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
+        Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
         Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",

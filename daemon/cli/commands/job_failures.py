@@ -1,0 +1,46 @@
+"""`encamp job failures`: what has gone wrong with a job in the last seven days."""
+
+from __future__ import annotations
+
+import time
+
+import click
+
+from daemon.api.failures import JOB_FAILURES
+from daemon.cli import complete, resolve
+from daemon.cli.framework import command, json_option
+from daemon.cli.session import Session
+from daemon.cli.text import clean, many
+from daemon.cli.views.failures import details
+from daemon.cli.with_session import with_session
+from daemon.model.errors import NotFound
+
+
+@command("failures", example="encamp job failures web\nencamp job failures -json nightly")
+@click.argument("job", shell_complete=complete.jobs)
+@json_option
+@with_session
+def failures(session: Session, job: str, as_json: bool) -> None:
+    """Show the failures of a job and its launches in the last seven days: cause, last error output and memory.
+
+    Repeats of one cause are counted. The history outlasts garbage collection; a collected job needs its full id.
+    """
+    namespace, console = session.namespace, session.console
+    try:
+        found = session.call(JOB_FAILURES, id=job)
+    except NotFound:
+        stub = resolve.job(session, job)
+        namespace = stub.namespace
+        found = session.call(JOB_FAILURES, id=stub.id, namespace=namespace)
+    if as_json:
+        console.json(found.failures)
+        return
+    count = sum(each.count for each in found.failures)
+    console.line(
+        f'Job "{clean(found.job_id)}" has had {many(count, "failure") if count else "no failure"} in the last '
+        f"seven days."
+    )
+    for each in found.failures:
+        console.lines(details(each, time.time_ns()))
+    if count and found.output_hidden:
+        console.note("The output of tasks is not shown, because your token lacks read-logs.")

@@ -1,0 +1,122 @@
+"""Derives the failure history from the reports of nodes, so that it costs the log nothing. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus
+from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
+from daemon.model.tasks import MEMORY_PEAK, REQUESTED, START_FAILURES, STDERR, EventType, TaskEvent
+from daemon.state.allocs.task_packing import mentions_failure, unpack_states
+from daemon.state.tables import Tables
+
+_MESSAGE_CHARS, _OUTPUT_CHARS = 400, 2000
+
+
+def with_failures(
+    tables: Tables, before: Allocation, after: Allocation, states: bytes, day_ns: int, index: int
+) -> JobFailures | None:
+    """The job's history with what this change of an allocation adds, or None. Call it before the change is stored."""
+    found: list[Failure] = []
+    if after.client_status == ClientStatus.LOST != before.client_status and not before.terminal:
+        found.append(Failure(cause="lost", message="its node went down", last_ns=day_ns))
+    elif states and (after.client_status == ClientStatus.FAILED or mentions_failure(states)):
+        found += _of_tasks(tables, after, states)
+    if not found or (job := tables.jobs.get((after.namespace, after.job_id))) is None:
+        return None
+    top = job
+    while top.parent_id and (parent := tables.jobs.get((job.namespace, top.parent_id))) is not None:
+        top = parent
+    row = tables.failures.get(top.key)
+    kept = row.current(day_ns) if row is not None else ()
+    for each in sorted(found, key=lambda each: each.last_ns):
+        # a node's clock may be wrong, or its report late
+        at_ns = each.last_ns if day_ns - FAILURES_KEPT_NS // 2 < each.last_ns < day_ns else day_ns
+        where: dict[str, Any] = {
+            "launch_id": "" if top is job else job.id,
+            "job_version": after.job_version if top is job else top.version,
+            "group": after.task_group,
+            "alloc_id": after.id,
+            "node_id": after.node_id,
+            "node_name": after.node_name,
+        }
+        kept = _counted(kept, replace(each, first_ns=at_ns, last_ns=at_ns, modify_index=index, **where))
+    return JobFailures(namespace=top.namespace, job_id=top.id, failures=kept, modify_index=index)
+
+
+def _counted(kept: tuple[Failure, ...], new: Failure) -> tuple[Failure, ...]:
+    kind = new.kind
+    if (same := next((each for each in kept if each.kind == kind), None)) is not None:
+        latest = new if new.last_ns >= same.last_ns else same
+        new = replace(
+            latest,
+            count=same.count + 1,
+            first_ns=min(same.first_ns, new.first_ns),
+            modify_index=new.modify_index,
+        )
+    rows = (new, *(each for each in kept if each is not same))
+    return tuple(sorted(rows, key=lambda each: -each.last_ns)[:FAILURES_KEPT])
+
+
+def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Failure]:
+    """The failures among the events that the stored task states lack."""
+    stored, day_ns = unpack_states(tables.allocs.packed_states(alloc.id)), tables.calendar.day_ns
+    for name, state in unpack_states(states).items():
+        known = {(each.type, each.time_ns) for each in stored[name].events} if name in stored else set()
+        begin = 0
+        for at, event in enumerate(state.events):
+            if event.type != EventType.TERMINATED and event.type not in START_FAILURES:
+                continue
+            run, begin = state.events[begin:at], at + 1
+            if (event.type, event.time_ns) in known or not (
+                why := _why(run, event, state.events[begin : begin + 1])
+            ):
+                continue
+            given = alloc.allocated_resources.tasks.get(name)
+            limit = (
+                0
+                if given is None or given.memory_max_mb < 0
+                else (given.memory_max_mb or given.memory_mb) << 20
+            )
+            peak = event.details.get(MEMORY_PEAK, "")
+            yield Failure(
+                cause=why[0],
+                message=why[1][:_MESSAGE_CHARS],
+                last_ns=day_ns(event.time_ns),
+                task=name,
+                exit_code=event.exit_code,
+                signal=event.signal,
+                started_ns=day_ns(next((each.time_ns for each in run if each.type == EventType.STARTED), 0)),
+                memory_peak_bytes=int(peak) if peak.isdecimal() and len(peak) < 19 else 0,
+                memory_limit_bytes=min(limit, 2**62),
+                output=event.details.get(STDERR, "")[-_OUTPUT_CHARS:],
+            )
+
+
+def _why(
+    run: Sequence[TaskEvent], end: TaskEvent, following: Sequence[TaskEvent]
+) -> tuple[Cause, str] | None:
+    """The cause and message of the end of a run; None if it is no failure. `run`: its events before the end."""
+    if end.type in START_FAILURES:
+        return "start", f"{end.type}: {end.lines[0]}"
+    if "oom_killed" in end.details:
+        return "oom", "killed because it ran out of memory (OOM)"
+    for each in run:
+        if each.type == EventType.MAX_RUN_DURATION:
+            return "killed", each.lines[0]
+        if each.type == EventType.RESTART_SIGNALED and REQUESTED not in each.details:
+            return "check", each.lines[0]
+        if each.type in (EventType.RESTART_SIGNALED, EventType.KILLING, EventType.SHUTDOWN_DELAY):
+            return None
+    if end.message:
+        return "exit", end.message.splitlines()[0]
+    if end.signal:
+        return "exit", f"ended by signal {end.signal}"
+    # a service must not end, with whatever code
+    if end.exit_code or any(each.type == EventType.RESTARTING or each.fails_task for each in following):
+        return "exit", f"exited with code {end.exit_code}"
+    return None
