@@ -1,10 +1,19 @@
-"""The only way to start one of encamp's modules as a process."""
+"""The only way to start one of encamp's modules as a process, and to find the programs that come with encamp."""
 
 from __future__ import annotations
 
+import os
 import sys
 
 
 def python_command(module: str, *arguments: str, site_packages: bool = True) -> list[str]:
     """The command line. With -P, no file in the working directory can take the place of a module."""
-    return [sys.executable, "-P", *(() if site_packages else ("-S", "-s")), "-m", module, *arguments]
+    inherited = ("-s",) if sys.flags.no_user_site else ()
+    return [sys.executable, "-P", *(inherited if site_packages else ("-S", "-s")), "-m", module, *arguments]
+
+
+def find_program(name: str) -> str | None:
+    """The path of a program beside this Python, where the self-contained file has its own, or else in the PATH."""
+    import shutil
+
+    return shutil.which(name, path=os.path.dirname(sys.executable)) or shutil.which(name)

@@ -13,7 +13,6 @@ import hmac
 import json
 import os
 import re
-import shutil
 import signal
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
@@ -30,7 +29,7 @@ from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
 from plugins import syscalls
-from plugins.python_command import python_command
+from plugins.python_command import find_program, python_command
 
 #: the file in each snapshot of the servers' repository.
 STATE_FILE = "state.snap"
@@ -192,7 +191,7 @@ class Restic:
 
     async def _run(self, run: _Run, *words: str) -> Any:
         access = self._access
-        if (program := shutil.which("restic")) is None:
+        if (program := find_program("restic")) is None:
             raise ResticError("restic is not installed on this machine; install the package restic")
         environment = {
             name: os.environ[name] for name in _INHERITED if name in os.environ

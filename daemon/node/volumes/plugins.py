@@ -9,7 +9,6 @@ import asyncio
 import json
 import logging
 import os
-import shutil
 import signal
 import tempfile
 import uuid
@@ -27,6 +26,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.disk.prepare import remove_tree
 from plugins import mounts
 from plugins.folder import Folder
+from plugins.python_command import find_program
 
 log = logging.getLogger("encamp.volumes")
 
@@ -69,7 +69,7 @@ class VolumePlugins:
                     found[path.name] = (await self._run(path.name, "fingerprint", {}, _FINGERPRINT_S)).version
                 except (VolumeProblem, OSError) as error:
                     log.warning("%s is not used for volumes: %s", path, error)
-        restic = {RESTIC_ATTRIBUTE: "true"} if shutil.which("restic") else {}
+        restic = {RESTIC_ATTRIBUTE: "true"} if find_program("restic") else {}
         return {plugin_attribute(name): version for name, version in found.items()} | restic
 
     async def create(self, volume: DynamicVolume) -> tuple[str, int]:
