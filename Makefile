@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -38,6 +38,13 @@ $(VENV)/.dev: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp and the tools for tests and checks into $(VENV) ..."
 	@$(INSTALL) -e '.[dev]'
 	@touch $(VENV)/.base $(VENV)/.test $@
+
+$(VENV)/.dist: $(VENV)/.base
+	@$(INSTALL) -e '.[dist]'
+	@touch $@
+
+dist: $(VENV)/.dist  ## the wheel, the self-contained file and their checksums, in dist/; needs micromamba
+	@$(BIN)/python -m contrib.release.build "$(CACHE)/dist" $(or $(OUT),dist)
 
 demo: $(VENV)/.base  ## install, run a real job on a development agent, show it, clean up
 	@$(BIN)/python contrib/demo/demo.py

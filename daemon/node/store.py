@@ -34,7 +34,7 @@ from plugins.private import private_database
 
 log = logging.getLogger("encamp.node")
 
-_SCHEMA = 2
+SCHEMA = 2
 _TABLES = """
 CREATE TABLE IF NOT EXISTS meta (key TEXT PRIMARY KEY, value BLOB NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS allocs
@@ -139,10 +139,10 @@ class NodeStore:
             connection.executescript(_TABLES)
             row = connection.execute("SELECT value FROM meta WHERE key = 'schema'").fetchone()
             if row is None:
-                connection.execute("INSERT INTO meta VALUES ('schema', ?)", (str(_SCHEMA).encode(),))
-            elif int(row[0]) != _SCHEMA:
+                connection.execute("INSERT INTO meta VALUES ('schema', ?)", (str(SCHEMA).encode(),))
+            elif int(row[0]) != SCHEMA:
                 raise sqlite3.DatabaseError(
-                    f"it was written by another version (schema {int(row[0])}, this one has {_SCHEMA})"
+                    f"it was written by another version (schema {int(row[0])}, this one has {SCHEMA})"
                 )
         except BaseException:
             connection.close()

@@ -7,7 +7,6 @@ drop-ins (`systemctl edit encamp`); a unit that encamp has not written is left a
 from __future__ import annotations
 
 import os
-import shutil
 import stat
 import subprocess
 import sys
@@ -20,6 +19,7 @@ import msgspec
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.model.errors import Conflict, EncampError, Unavailable
+from plugins.python_command import find_program
 
 #: the first line of each file that may be overwritten.
 HEADER = "# Written by `encamp operator install-service`. To change it: systemctl edit {unit}\n"
@@ -66,6 +66,19 @@ def plan(role: str, program: str, *, resolved: bool = False) -> list[File]:
     found.append(File("etc/default/encamp", _template("encamp.default"), keep=True))
     found.append(File("etc/encamp/encamp.hcl", _template(f"{role}.hcl"), keep=True))
     return found
+
+
+def updated_units(program: str) -> dict[Path, str]:
+    """This version's units for the installed role, except those that somebody else has written."""
+    agent = Path("/etc/systemd/system", UNITS[0])
+    if not agent.exists() or _MARK not in agent.read_text():
+        return {}
+    role = "server" if "\nUser=encamp\n" in agent.read_text() else "node"
+    return {
+        path: each.text
+        for each in plan(role, program)
+        if (path := Path("/", each.path)).name in UNITS and (not path.exists() or _MARK in path.read_text())
+    }
 
 
 def _template(name: str) -> str:
@@ -155,8 +168,14 @@ def install(
 
 def _program() -> str:
     """The encamp command of this installation."""
-    beside = Path(sys.executable).with_name("encamp")
-    found = str(beside) if beside.exists() else shutil.which("encamp")
+    home = Path(sys.prefix)
+    if (
+        home.parent.name == "versions"
+        and (stable := home.parent.with_name("current") / "bin/encamp").exists()
+    ):
+        # installed from the self-contained file: an upgrade removes this version's directory
+        return str(stable)
+    found = find_program("encamp")
     if found is None:
         raise Unavailable(
             f"there is no command `encamp` beside {sys.executable}: install encamp as a package"

@@ -1,0 +1,157 @@
+"""`make dist`: builds the wheel, the self-contained file and their checksums. Arguments: CACHE OUT.
+
+Theory: conda-pack makes a relocatable copy of an environment from conda-forge. pip adds encamp and its dependencies to
+that copy, which is then appended to a shell script. `daemon/cli/installer` does the rest on the target machine.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import platform
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from encamp import __version__
+from tests.support.wheels import copy_checkout
+
+#: conda-forge's packages in the file, and the programs that are kept of each.
+BUNDLED = {
+    "python=3.13": ("python", "python3", "python3.13"),
+    "pip": (),
+    "restic": ("restic",),
+}
+#: dependencies of Python that only compilers, windows and its interactive prompt need; and GCC's runtime, which
+#: every distribution has.
+LEFT_OUT = ("ld_impl", "tk", "readline", "ncurses", "libpython", "libgcc", "libgomp", "_openmp_mutex")
+_UNUSED = (
+    *("compiler_compat", "etc", "man", "share/man", "share/doc", "share/info", "ssl/certs", "**/__pycache__"),
+    *("lib/*.a", "lib/cmake", "lib/pkgconfig", "lib/libpython*", "lib/python3.1"),
+    *("lib/python*/idlelib", "lib/python*/tkinter", "lib/python*/turtledemo"),
+    "lib/python*/site-packages/numpy/**/tests",
+    # these contain the path of this build
+    *("lib/python*/site-packages/bin", "lib/python*/site-packages/*.dist-info/direct_url.json"),
+)
+#: the oldest supported glibc is 2.28, that of RHEL 8 and Debian 10.
+GLIBC = 28
+MACHINE = platform.machine()
+_PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
+
+
+def _run(*words: str | Path, **environment: str) -> None:
+    done = subprocess.run(words, env=os.environ | environment, capture_output=True, text=True, timeout=1800)
+    if done.returncode:
+        raise SystemExit(f"`{' '.join(map(str, words))}` failed:\n{done.stdout}{done.stderr}")
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _sha256(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def build_wheel(work: Path) -> Path:
+    _run(sys.executable, *_PIP, "wheel", "--no-deps", "-w", work, copy_checkout(work / "source"))
+    return next(work.glob("encamp-*.whl"))
+
+
+def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
+    """All that the file contains, as a directory in `work`."""
+    if not shutil.which("micromamba"):
+        raise SystemExit("micromamba is missing; install it (https://mamba.readthedocs.io) and try again")
+    conda, tree = work / "conda", work / "tree"
+    # solved again for each build, so that a release has the latest security fixes
+    _run(
+        *("micromamba", "create", "-y", "-p", conda, "--override-channels", "-c", "conda-forge", *BUNDLED),
+        CONDA_OVERRIDE_GLIBC=f"2.{GLIBC}",
+    )
+    _copy_environment(conda, tree)
+    site = next(tree.glob("lib/python3.??/site-packages"))
+    pip, wanted = (conda / "bin/python", "-I", *_PIP), (f"{wheel}[nvidia]", "--find-links", cache / "wheels")
+    # --platform accepts only wheels, so dependencies that are published as source are built first
+    _run(*pip, "wheel", "--wheel-dir", cache / "wheels", *wanted)
+    tags = ["2014", *(f"_2_{minor}" for minor in range(17, GLIBC + 1))]
+    platforms = [f"--platform=manylinux{tag}_{MACHINE}" for tag in tags]
+    _run(*pip, "install", "--no-compile", "--only-binary=:all:", *platforms, "--target", site, *wanted)
+    for pattern in _UNUSED:
+        for path in list(tree.glob(pattern)):
+            _remove(path)
+    # a server cannot write these files, and would compile every module at each start
+    _run(conda / "bin/python", "-I", "-m", "compileall", "-q", "-j0", "-s", tree, site.parent)
+    return tree
+
+
+def _copy_environment(conda: Path, tree: Path) -> None:
+    """Make a relocatable copy of the files that are needed, with their licenses."""
+    import conda_pack
+
+    records = [json.loads(path.read_text()) for path in sorted(conda.glob("conda-meta/*.json"))]
+    kept = [each for each in records if not each["name"].startswith(LEFT_OUT)]
+    programs = {f"bin/{name}" for names in BUNDLED.values() for name in names}
+    unused = {str(path.relative_to(conda)) for pattern in _UNUSED for path in conda.glob(pattern)}
+    wanted = programs | {
+        name
+        for each in kept
+        for name in each["files"]
+        if not name.startswith(("bin/", "sbin/")) and unused.isdisjoint([name, *map(str, Path(name).parents)])
+    }
+    # conda-unpack fails if a file is removed after it was packed
+    files = [each for each in conda_pack.CondaEnv.from_prefix(str(conda)).files if each.target in wanted]
+    archive = conda_pack.CondaEnv(str(conda), files).pack(output=f"{tree}.tar")
+    tree.mkdir()
+    _run("tar", "-xf", archive, "-C", tree)
+    lines = [
+        "Packages from conda-forge. Python packages have their licenses in lib/*/site-packages/*.dist-info.",
+        "",
+    ]
+    for each in kept:
+        lines.append(f"{each['name']} {each['version']} {each['build']}: {each['license']}")
+        if (texts := Path(each["extracted_package_dir"], "info/licenses")).exists():
+            shutil.copytree(texts, tree / "share/licenses" / each["name"], dirs_exist_ok=True)
+    (tree / "share/licenses/README").write_text("\n".join(lines) + "\n")
+
+
+def pack(tree: Path, version: str, out: Path, level: int = 6) -> Path:
+    """Write the self-contained file into the directory `out`. `level`: of the compression."""
+    archive, target = tree.with_suffix(".tar.gz"), out / f"encamp-{version}-linux-{MACHINE}"
+    neutral = ("--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=u+w,go=rX")
+    _run("tar", "-cf", archive, "-I", f"gzip -n{level}", *neutral, "-C", tree, ".")
+    header = Path(__file__).with_name("header.sh").read_text()
+    values = {
+        "VERSION": version,
+        "MACHINE": MACHINE,
+        "GLIBC": GLIBC,
+        "SHA256": _sha256(archive),
+        "LINE": header.count("\n") + 1,
+        # with a reserve, because the running agent may write to the same disk
+        "MIB": sum(path.lstat().st_size + 4096 for path in tree.rglob("*")) // 2**20 + 64,
+    }
+    for name, value in values.items():
+        header = header.replace(f"@{name}@", str(value))
+    target.write_bytes(header.encode() + archive.read_bytes())
+    target.chmod(0o755)
+    archive.unlink()
+    return target
+
+
+def main(cache: Path, out: Path) -> None:
+    out.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as work:
+        wheel = build_wheel(Path(work))
+        files = pack(build_tree(wheel, cache, Path(work)), __version__, out), Path(shutil.copy(wheel, out))
+    (out / "SHA256SUMS").write_text("".join(f"{_sha256(each)}  {each.name}\n" for each in files))
+    print(*files, out / "SHA256SUMS", sep="\n")
+
+
+if __name__ == "__main__":
+    main(*map(Path, sys.argv[1:]))

@@ -1,0 +1,63 @@
+"""Copies the Python packages that an operator has added, such as drivers, to a new version. Needs no network."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+from collections.abc import Collection, Iterator
+from importlib.metadata import Distribution, PathDistribution
+from pathlib import Path
+
+from daemon.cli.installer.rules import is_portable
+
+_SITE = "lib/python3.*/site-packages"
+
+
+def installed(home: Path) -> dict[str, Distribution]:
+    """The packages of a Python environment, by their normalized names."""
+    found = (PathDistribution(path.parent) for path in sorted(home.glob(f"{_SITE}/*.dist-info/METADATA")))
+    return {re.sub(r"[-_.]+", "-", each.name).lower(): each for each in found}
+
+
+def plugins(home: Path) -> set[str]:
+    """The names of an environment's third-party plugins."""
+    others = (package for name, package in installed(home).items() if name != "encamp")
+    return {point.name for each in others for point in each.entry_points.select(group="encamp.plugins")}
+
+
+def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
+    """Copy what `new` lacks, except what is `bundled` with either. Yields a message for each package."""
+    present = installed(new)
+    for name, package in installed(old).items():
+        if name in bundled:
+            continue
+        if name in present:
+            # from an earlier run, or installed by the operator because the old one does not work here
+            yield f"Kept {name} {present[name].version}, which {new} already has"
+            continue
+        files = [str(each) for each in package.files or () if "__pycache__" not in each.parts]
+        if files and is_portable(files, sys.implementation.cache_tag):
+            _copy(package, files, old, new)
+            yield f"Carried over {name} {package.version}"
+        else:
+            why = "it is compiled for another Python" if files else "it has no list of its files"
+            yield f"Did not carry over {name} {package.version}: {why}"
+
+
+def _copy(package: Distribution, files: list[str], old: Path, new: Path) -> None:
+    site = next(new.glob(_SITE))
+    # a package counts as installed once it has its METADATA, so an interrupted copy is repeated
+    for name in sorted(files, key=lambda name: name.endswith(".dist-info/METADATA")):
+        source, target = Path(str(package.locate_file(name))), Path(os.path.normpath(site / name))
+        if target.exists() or not target.is_relative_to(new):
+            continue
+        target.parent.mkdir(parents=True, exist_ok=True)
+        partial = shutil.copyfile(source, target.with_name(f".{target.name}.new"))
+        if target.parent == new / "bin":
+            own = re.escape(bytes(old)) + rb"/bin/python\S*"
+            partial.write_bytes(re.sub(rb"\A#!" + own, b"#!%b/bin/python" % bytes(new), partial.read_bytes()))
+        # a server runs as its own user, whatever umask pip had
+        partial.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)
+        partial.replace(target)

@@ -1,0 +1,148 @@
+"""The steps of an installation or upgrade, in their order."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+
+from click import echo
+
+from daemon.cli.installer import packages
+from daemon.cli.installer.rules import Outcome, Release, downgrade_risk, rollback_risk
+from daemon.cli.installer.service import Service
+from daemon.cli.installer.versions import Installed, Versions, link, run
+from daemon.model.errors import Conflict, DeadlineExceeded, Unavailable
+
+_CONFIGURATION = "/etc/encamp"
+
+
+@dataclass
+class Installer:
+    """One run of the command."""
+
+    versions: Versions
+    service: Service
+    #: where the command is linked into the PATH; None: nowhere.
+    on_path: Path | None
+    force: bool
+    wait_s: float
+
+    def install(self, unpacked: Path, release: Release) -> None:
+        """Raises: EncampError, OSError."""
+        versions = self.versions
+        old = versions.current()
+        if old and not self.force and (risk := downgrade_risk(old.release, release)):
+            raise Conflict(
+                f"encamp {release.version} may be unable to read the data of the installed {old.release.version}: "
+                f"{risk}. Nothing was changed. Read `encamp help install` before you add -force"
+            )
+        new = versions.add(unpacked, release)
+        if old and old.home == new.home:
+            echo(f"encamp {release.version} is already installed in {new.home}")
+        else:
+            if old:
+                self._prepare(old, new)
+            versions.select(new, old)
+            echo(f"Installed encamp {release.version} in {new.home}")
+        self._link_command()
+        self._upgrade_agent(new)
+        versions.confirm()
+        for name in versions.prune(self.service.unit().program):
+            echo(f"Removed the unused version {name}")
+
+    def _prepare(self, old: Installed, new: Installed) -> None:
+        """Carry packages over, and find the failures that can be known while the old agent still runs."""
+        for message in packages.carry_over(old.home, new.home, old.release.bundled + new.release.bundled):
+            echo(message)
+        if self.force:
+            return
+        unchanged = f"encamp {old.release.version} stays in use"
+        if (wanted := packages.plugins(old.home)) and (broken := wanted - _usable_plugins(new)):
+            raise Conflict(
+                f"the new version cannot load these plugins: {', '.join(sorted(broken))}; {unchanged}. Install them "
+                f"with `{new.home}/bin/python -m pip install --upgrade`, check them with `{new.command} plugin "
+                "doctor`, and run this command again. -force upgrades without them"
+            )
+        # the unit may add options, so that the directory alone is valid for neither version
+        if self._owns_service() and (errors := _configuration_errors(new)) and not _configuration_errors(old):
+            raise Conflict(
+                f"the new version rejects {_CONFIGURATION}; {unchanged}. Correct this, and run the command again:\n"
+                f"{errors}"
+            )
+
+    def _owns_service(self) -> bool:
+        program = self.service.unit().program
+        return bool(program) and Path(program).resolve().is_relative_to(self.versions.prefix.resolve())
+
+    def _link_command(self) -> None:
+        path, command = self.on_path, self.versions.command
+        if path is None:
+            echo(f"The command is {command}; link it into a directory of your PATH")
+        elif path.exists() and not path.resolve().is_relative_to(self.versions.prefix.resolve()):
+            echo(f"Warning: {path} is another installation. To replace it: ln -sf {command} {path}", err=True)
+        else:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            link(path, command)
+
+    def _upgrade_agent(self, new: Installed) -> None:
+        if self._owns_service():
+            self.service.update_units(self.versions.command)
+        unit = self.service.unit()
+        if not unit.program:
+            echo("Next: `encamp cluster init`, `encamp cluster join`, or `encamp help getting-started`")
+        elif Path(unit.program).resolve() != new.command.resolve():
+            echo(
+                f"Warning: encamp.service runs {unit.program}, and was not upgraded. To upgrade it, let its units "
+                f"run {self.versions.command}, and restart it",
+                err=True,
+            )
+        elif unit.state == "inactive":
+            echo("The agent is stopped; `systemctl start encamp` starts it")
+        else:
+            self._start(new)
+
+    def _start(self, new: Installed) -> None:
+        version = new.release.version
+        echo(f"Waiting for the agent to run {version}; its tasks keep running")
+        match self.service.start(new.home, self.wait_s):
+            case Outcome.UP:
+                echo(f"The agent runs {version}")
+            case Outcome.STOPPED:
+                raise Unavailable(
+                    f"the agent was stopped meanwhile; `systemctl start encamp` starts {version}"
+                )
+            case Outcome.FAILED:
+                echo(self.service.journal(), err=True)
+                raise Unavailable(
+                    f"the agent of {version} does not come up; `journalctl -u encamp` says why. {self._roll_back(new)}"
+                )
+            case None:
+                raise DeadlineExceeded(
+                    f"the agent of {version} is still starting after {self.wait_s:g} s, and is left running. Follow "
+                    "it with `journalctl -fu encamp`, or run this command again to keep waiting"
+                )
+
+    def _roll_back(self, new: Installed) -> str:
+        """Go back if that is safe, and describe the result."""
+        old = self.versions.fallback()
+        if old is None or old.home == new.home:
+            return "There is no upgrade to roll back"
+        version = old.release.version
+        if risk := rollback_risk(old.release, new.release):
+            return f"It was not rolled back to {version}, because {risk}; see `encamp help install`"
+        self.versions.select(old, None)
+        self.versions.confirm()
+        self.service.restore_units()
+        is_up = self.service.start(old.home, self.wait_s) is Outcome.UP
+        return f"Rolled back to {version}, which {'runs again' if is_up else 'has not come up either'}"
+
+
+def _usable_plugins(version: Installed) -> set[str]:
+    listed = json.loads(run(version.command, "plugin", "list", "-json").stdout)
+    return {each["Name"] for each in listed if each["Drivers"] or each["Fingerprinters"] or each["Devices"]}
+
+
+def _configuration_errors(version: Installed) -> str:
+    done = run(version.command, "config", "validate", _CONFIGURATION, check=False)
+    return (done.stdout + done.stderr).strip() if done.returncode else ""

@@ -1,0 +1,183 @@
+"""Installations and upgrades in a real directory, with a script in place of Python and a mock of systemd."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from daemon.cli.installer.rules import Outcome, Release, Unit
+from daemon.cli.installer.steps import Installer
+from daemon.cli.installer.versions import Versions
+from daemon.model.errors import EncampError
+
+SITE = "lib/python3.13/site-packages"
+PYTHON = """#!/bin/sh
+case "$*" in
+  *" plugin list "*) echo '[{"Name": "good", "Drivers": ["good"]}]' ;;
+  *" config validate "* | *conda-unpack) case "$*" in *"FAILS"*) echo wrong; exit 1 ;; esac ;;
+esac
+"""
+
+
+class Machine:
+    """A prefix, and its service."""
+
+    def __init__(self, root):
+        self.prefix, self.on_path = root / "opt", root / "bin/encamp"
+        self.state, self.program = "active", str(self.prefix / "current/bin/encamp")
+        self.outcomes, self.calls = {}, []
+
+    def unit(self):
+        return Unit(self.state, program=self.program)
+
+    def update_units(self, program):
+        self.program = str(program)
+
+    def restore_units(self):
+        self.calls.append("restore")
+
+    def start(self, home, wait_s):
+        self.calls.append(home.name)
+        return self.outcomes.get(home.name, Outcome.UP)
+
+    def journal(self):
+        return ""
+
+    def install(self, version, *, build="", level=1, force=False, fails="nothing at all"):
+        unpacked = self.prefix / "versions/.unpacked"
+        subprocess.run(["rm", "-rf", unpacked], check=True)
+        for name in ("bin", "ssl", SITE):
+            (unpacked / name).mkdir(parents=True)
+        (unpacked / "bin/python").write_text(PYTHON.replace("FAILS", fails))
+        (unpacked / "bin/python").chmod(0o755)
+        release = Release(version, build or version, {"feature level": level}, ("bundled", "encamp"))
+        Installer(Versions(self.prefix), self, self.on_path, force, 1).install(unpacked, release)
+
+    def fails(self, message, version, **options):
+        with pytest.raises(EncampError, match=message):
+            self.install(version, **options)
+
+    @property
+    def current(self):
+        return self.on_path.resolve().parents[1].name
+
+    @property
+    def versions(self):
+        return sorted(path.name for path in self.prefix.glob("versions/[!.]*"))
+
+
+@pytest.fixture
+def machine(tmp_path):
+    machine = Machine(tmp_path)
+    machine.install("1")
+    machine.calls.clear()
+    return machine
+
+
+def add_package(home, name, *files, is_plugin=False):
+    info = f"{name}-1.dist-info"
+    texts = dict.fromkeys(files, f"#!{home}/bin/python3\n") | {
+        f"{info}/METADATA": f"Name: {name}\nVersion: 1\n"
+    }
+    if is_plugin:
+        texts[f"{info}/entry_points.txt"] = f"[encamp.plugins]\n{name} = {name}\n"
+    texts[f"{info}/RECORD"] = "".join(f"{each},,\n" for each in (*texts, f"{info}/RECORD"))
+    (home / SITE / info).mkdir(parents=True)
+    for path, text in texts.items():
+        (home / SITE / path).write_text(text)
+        (home / SITE / path).chmod(0o600)
+
+
+def test_only_unused_versions_are_removed(machine):
+    (machine.prefix / "versions/mine").mkdir()
+    program = shutil.copy("/bin/sh", machine.prefix / "versions/1/bin")
+    with subprocess.Popen(["sh"], executable=program, stdin=subprocess.PIPE):
+        for version in "234":
+            machine.install(version)
+        assert machine.versions == ["1", "3", "4", "mine"]
+    machine.install("4")
+    assert machine.versions == ["3", "4", "mine"]
+
+
+def test_another_build_of_a_version_gets_its_own_directory(machine):
+    for _ in range(2):
+        machine.install("1", build="abc")
+        assert (machine.current, machine.versions) == ("1+abc", ["1", "1+abc"])
+
+
+def test_a_slow_start_is_left_alone_and_a_later_run_can_still_roll_back(machine):
+    machine.outcomes["2"] = None
+    machine.fails("left running", "2")
+    assert machine.current == "2"
+    machine.outcomes["2"] = Outcome.FAILED
+    machine.fails("Rolled back to 1, which runs again", "2")
+    assert (machine.current, machine.calls) == ("1", ["2", "2", "restore", "1"])
+
+
+def test_a_finished_upgrade_is_never_rolled_back(machine):
+    machine.install("2")
+    machine.outcomes["2"] = Outcome.FAILED
+    machine.fails("no upgrade to roll back", "2")
+
+
+def test_a_higher_level_prevents_a_rollback_and_a_downgrade(machine):
+    machine.outcomes["2"] = Outcome.FAILED
+    machine.fails("not rolled back to 1, because its feature level is 1 instead of 2", "2", level=2)
+    machine.fails("Nothing was changed", "1")
+    assert (machine.current, machine.calls) == ("2", ["2"])
+    machine.install("1", force=True)
+    assert machine.current == "1"
+
+
+@pytest.mark.parametrize(("name", "value"), [("state", "inactive"), ("program", "/usr/bin/encamp")])
+def test_a_stopped_or_foreign_agent_is_not_restarted(machine, name, value):
+    setattr(machine, name, value)
+    machine.install("2")
+    assert (machine.current, machine.calls) == ("2", [])
+
+
+def test_a_foreign_command_is_not_replaced(machine, capsys):
+    machine.on_path.unlink()
+    machine.on_path.write_text("mine")
+    machine.install("2")
+    assert machine.on_path.read_text() == "mine" and "another installation" in capsys.readouterr().err
+
+
+def test_a_rejected_configuration_stops_the_upgrade(machine):
+    machine.fails("rejects /etc/encamp", "2", fails="config validate")
+    assert (machine.current, machine.calls) == ("1", [])
+
+
+def test_an_unfinished_directory_is_never_used(machine):
+    machine.fails("conda-unpack", "2", fails="conda-unpack")
+    assert machine.versions == ["1"]
+    # what SIGKILL would have left
+    (machine.prefix / "versions/.unpacked").rename(machine.prefix / "versions/2")
+    machine.install("2")
+    assert machine.current == "2" and machine.on_path.exists()
+
+
+def test_added_packages_are_carried_over(machine):
+    old, new = machine.prefix / "versions/1", machine.prefix / "versions/2"
+    add_package(old, "good", "good.abi3.so", "../../../bin/tool", is_plugin=True)
+    add_package(old, "bundled", "bundled.py")
+    add_package(old, "compiled", "c.cpython-39-x86_64-linux-gnu.so")
+    machine.install("2")
+    assert sorted(os.listdir(new / SITE)) == ["good-1.dist-info", "good.abi3.so"]
+    assert (new / SITE / "good.abi3.so").stat().st_mode & 0o777 == 0o644
+    assert (new / "bin/tool").read_text() == f"#!{new}/bin/python\n"
+
+
+def test_a_plugin_that_does_not_load_stops_the_upgrade(machine):
+    add_package(machine.prefix / "versions/1", "bad", is_plugin=True)
+    machine.fails("cannot load these plugins: bad", "2")
+    assert (machine.current, machine.calls) == ("1", [])
+
+
+def test_there_is_no_rollback_to_a_virtual_environment(tmp_path):
+    machine = Machine(tmp_path)
+    add_package(machine.prefix, "encamp")
+    (machine.prefix / "pyvenv.cfg").touch()
+    machine.outcomes["2"] = Outcome.FAILED
+    machine.fails("its data formats are unknown", "2")
