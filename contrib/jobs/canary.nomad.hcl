@@ -1,7 +1,7 @@
 # A canary: one allocation of a new release runs beside the three old allocations until you promote it.
 #
-#   encamp job run contrib/jobs/canary.nomad.hcl
-#   encamp job run -var release=2 contrib/jobs/canary.nomad.hcl
+#   encamp job run canary.nomad.hcl
+#   encamp job run -var release=2 canary.nomad.hcl
 #   encamp job promote canary
 variable "release" {
   type    = string

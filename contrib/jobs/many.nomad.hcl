@@ -1,6 +1,6 @@
 # Variables, locals, functions and dynamic blocks: one group for each site.
 #
-#   encamp job run -var 'sites=["berlin","oslo"]' contrib/jobs/many.nomad.hcl
+#   encamp job run -var 'sites=["berlin","oslo"]' many.nomad.hcl
 
 variable "sites" {
   type    = list(string)

@@ -1,4 +1,4 @@
-# One job in two regions, first in "global" and then in "west". Start them with `make cluster REGIONS=2`.
+# One job in two regions, first in "global" and then in "west". See `encamp help regions`.
 job "greeter" {
   multiregion {
     strategy {

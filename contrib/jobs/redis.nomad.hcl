@@ -1,6 +1,6 @@
 # The same redis in the current dialect (HCL2): the port belongs to the group, the image comes from a variable.
 #
-#   encamp job run -var image=redis:7 contrib/jobs/redis.nomad.hcl
+#   encamp job run -var image=redis:7 redis.nomad.hcl
 
 variable "image" {
   type        = string

@@ -1,7 +1,7 @@
 # Automatic revert: the release "broken" exits immediately, so the deployment fails and the last stable version returns.
 #
-#   encamp job run contrib/jobs/revert.nomad.hcl
-#   encamp job run -var release=broken contrib/jobs/revert.nomad.hcl
+#   encamp job run revert.nomad.hcl
+#   encamp job run -var release=broken revert.nomad.hcl
 #   encamp job history revert
 variable "release" {
   type    = string

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. Each says what to look at next. Names and meanings: docs/manual/metrics.md
+# Alerts for Prometheus. Each says what to look at next. Names and meanings: `encamp help metrics`
 groups:
   - name: encamp
     rules:

@@ -1,7 +1,7 @@
 # Twelve machines in three racks, and a kind that we could buy.
 #
-#   encamp simulate -fleet contrib/simulate/fleet.hcl contrib/simulate/shop.hcl
-#   encamp simulate -fleet contrib/simulate/fleet.hcl -lose meta.rack=r2 contrib/simulate/shop.hcl
+#   encamp simulate -fleet fleet.hcl shop.hcl
+#   encamp simulate -fleet fleet.hcl -lose meta.rack=r2 shop.hcl
 machine "small" {
   count  = 12
   cpu    = 4000  # MHz

@@ -7,21 +7,24 @@ from __future__ import annotations
 
 import re
 from importlib.resources import files
-from importlib.resources.abc import Traversable
 
-#: folders with pages for users; pages about encamp's internals are for readers of the source.
+#: folders in which each file is a topic.
 _FOLDERS = ("", "manual", "reference")
 _COMMENT = re.compile(r"^<!--.*-->\n\n", re.MULTILINE)
 _LINK = re.compile(r"(?<!\w)\[([^\]]+)\]\(([^)\s]+)\)")
 
 
-def pages() -> dict[str, Traversable]:
-    """All pages by topic, sorted by topic."""
+def pages() -> dict[str, str]:
+    """The text of all pages by topic, sorted by topic."""
     root = files("daemon") / "docs"
     found = [page for folder in _FOLDERS for page in (root / folder).iterdir() if page.name.endswith(".md")]
     # `encamp help` prints an index of its own
     found = [page for page in found if page.name != "README.md"]
-    return {page.name.removesuffix(".md"): page for page in sorted(found, key=lambda page: page.name)}
+    found.append(files("daemon") / "CHANGELOG.md")
+    texts = {page.name.removesuffix(".md").lower(): page.read_text("utf-8") for page in found}
+    decisions = sorted(page.read_text("utf-8") for page in (root / "decisions").iterdir())
+    texts["decisions"] = "\n#".join(["# Design decisions\n", *decisions])
+    return dict(sorted(texts.items()))
 
 
 def heading(text: str) -> str:
@@ -38,6 +41,8 @@ def without_links(text: str, topics: frozenset[str]) -> str:
         if ":" in target:
             return label if label in target else f"{label} ({target})"
         topic = target.partition("#")[0].rpartition("/")[2].removesuffix(".md")
+        if "decisions/" in target:
+            topic = "decisions"
         if topic not in topics:
             return label
         named = f"`encamp help {topic}`"

@@ -318,6 +318,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("system gc", "system_gc:gc", "Delete ended jobs, evaluations and allocations now."),
     Entry("help", "help:help_", "Show a page of the manual, or the help of a command."),
     Entry("explain", "explain:explain", "Explain a key, variable, attribute or function."),
+    Entry("example", "example:example", "Write an example: a job file, alerting rules, a plugin."),
     Entry("version", "version:version", "Print the version."),
     Entry("completion", "completion:completion", "Print the completion script for a shell."),
 )

@@ -22,12 +22,12 @@ def help_(ctx: click.Context, words: tuple[str, ...]) -> None:
     console = Console(settings_of(ctx).color)
     found = pages()
     if not words:
-        rows = [(topic, heading(page.read_text("utf-8"))) for topic, page in found.items()]
+        rows = [(topic, heading(page)) for topic, page in found.items()]
         console.lines(table(("Topic", "Page"), rows))
         console.lines(["", "`encamp help TOPIC` shows a page, `encamp --help` lists the commands."])
         return
     if len(words) == 1 and words[0] in found:
-        text = without_links(found[words[0]].read_text("utf-8"), frozenset(found))
+        text = without_links(found[words[0]], frozenset(found))
         if sys.stdout.isatty():
             click.echo_via_pager(text)
         else:

@@ -21,6 +21,7 @@ PAGES = (
     "encryption.md",
     "launched-jobs.md",
     "getting-started.md",
+    "install.md",
     "quarantine.md",
     "simulate.md",
     "troubleshooting.md",
