@@ -77,9 +77,12 @@ test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed v
 	@build/lowest/bin/python contrib/demo/demo.py > /dev/null
 	@build/lowest/bin/python -m pytest $(PLUGINS) -q -rsfE -m "not long" tests/unit/cli/test_command_line.py tests/unit/http/test_over_http.py tests/unit/http/test_http_api.py
 
-test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
+# one virtual machine for each file, at the same time
+STORY ?= stories one_file
+test-guest: $(VENV)/.dev $(VENV)/.dist  ## Debian 13 under QEMU; needs root on Debian, and micromamba; STORY=one_file for the installer alone
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 tests/system/guest/stories.py
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 --durations 10 \
+		-n $(words $(STORY)) --dist loadfile $(STORY:%=tests/system/guest/%.py)
 
 test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Python; needs root and micromamba
 	@contrib/dev/prepare-machine

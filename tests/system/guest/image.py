@@ -1,12 +1,12 @@
-"""Builds the guest's disk: the cached Debian tree, the previous release installed, and this checkout as its upgrade."""
+"""Builds a guest's disk from the cached Debian tree."""
 
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
+from tests import ROOT
 from tests.support.wheels import copy_checkout
-from tests.system.service.page import ROOT, block
 
 #: the newest release whose units have no slice.
 RELEASE = "82ec855"
@@ -14,7 +14,7 @@ SOURCE = "/srv/encamp"
 #: the guest has no network.
 OFFLINE = "PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/wheels PIP_DISABLE_PIP_VERSION_CHECK=1"
 _RUNNER = f"""[Service]
-ExecStart=/usr/bin/python3 /srv/runner.py
+ExecStart=/bin/bash /srv/runner.sh
 Environment=HOME=/root {OFFLINE}
 WorkingDirectory={SOURCE}
 Restart=on-failure
@@ -39,32 +39,47 @@ def _run(*words, **options):
     subprocess.run(list(map(str, words)), check=True, timeout=1800, **options)
 
 
-def _download_wheels(source: Path, wheels: Path) -> None:
-    """The dependencies, for the guest's Python. Those without a wheel are pure Python, and are built here first."""
+def _download_wheels(source: Path, wheels: Path) -> Path:
+    """Get the dependencies for the guest's Python, and return encamp's wheel."""
+    # those without a wheel are pure Python, and are built here first
     pip = (sys.executable, "-m", "pip", "--quiet")
     _run(*pip, "wheel", "-w", wheels, "-f", wheels, source)
     (own,) = wheels.glob("encamp-*.whl")
     target = ("--python-version", "3.13", "--only-binary", ":all:")
     # pip evaluates markers for the Python that runs it, which may be too new to need backports.zstd
     _run(*pip, "download", "-d", wheels, "-f", wheels, *target, own, "setuptools", "wheel", "backports.zstd")
-    own.unlink()
+    return Path(shutil.move(own, source))
 
 
-def build(cache: Path, work: Path) -> Path:
-    """Return the path of a new disk image in `work`. `cache` has the tree of contrib/dev/guest-tree."""
-    upper, disk = work / "upper", work / "disk.img"
-    srv = upper / "srv"
-    for path in (srv / "release", upper / "etc/systemd/system", work / "root", work / "overlay"):
-        path.mkdir(parents=True)
+def with_older_release(cache: Path, work: Path) -> Path:
+    """A disk with an older release in a virtual environment, and this checkout and its wheel in /srv."""
+    srv = work / "srv"
+    (srv / "release").mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
     _run("tar", "-xC", srv / "release", input=archive)
     copy_checkout(srv / "encamp")
-    _download_wheels(copy_checkout(work / "source"), cache / "wheels")
+    shutil.move(_download_wheels(copy_checkout(work / "source"), cache / "wheels"), srv)
     shutil.copytree(cache / "wheels", srv / "wheels")
-    shutil.copy(Path(__file__).with_name("runner.py"), srv)
+    install = f"""
+        python3 -m venv /opt/encamp
+        {OFFLINE} /opt/encamp/bin/pip install /srv/release
+        ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
+    """
+    return build(cache, work, install)
+
+
+def build(cache: Path, work: Path, prepare: str) -> Path:
+    """Return the path of a new disk image in `work`. `cache` has the tree of contrib/dev/guest-tree.
+
+    The directory `srv` in `work` becomes /srv. The script `prepare` runs in a chroot, which is faster than the guest.
+    """
+    upper, disk = work / "upper", work / "disk.img"
+    for path in (upper / "etc/systemd/system", work / "root", work / "overlay"):
+        path.mkdir(parents=True)
+    srv = (work / "srv").rename(upper / "srv")
+    shutil.copy(Path(__file__).with_name("runner.sh"), srv)
     (upper / "etc/systemd/system/runner.service").write_text(_RUNNER)
-    # the first block installs python3-venv, which the tree has
-    (srv / "prepare").write_text(f"{_PREPARE}\ncd /srv/release\nexport {OFFLINE}\n{block('Install')[1]}")
+    (srv / "prepare").write_text(_PREPARE + prepare)
     script = """
         mount -t overlay overlay -o "lowerdir=$1,upperdir=upper,workdir=overlay" root
         mount --bind /dev root/dev

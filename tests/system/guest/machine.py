@@ -1,8 +1,10 @@
 """A virtual machine under QEMU, without KVM and without a network, that runs shell scripts for the tests."""
 
-import json
 import socket
 import subprocess
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 #: seconds on the host's clock; emulation on a busy host is slow.
@@ -61,15 +63,16 @@ class Guest:
     def _receive(self):
         line = self._lines.readline()
         assert line, f"the guest has stopped; see {self._disk.with_name('console.log')}"
-        return json.loads(line)
+        return line.decode().rstrip("\n")
 
     def _send(self, script: str) -> None:
-        self._socket.sendall(json.dumps(script).encode() + b"\n")
+        self._socket.sendall(b64encode(script.encode()) + b"\n")
 
     def run(self, script: str, *, check: bool = True) -> str:
         """Run a script with `bash -e` as root, and return its output."""
         self._send(script)
-        status, output = self._receive()
+        code, encoded = self._receive().split(" ")
+        status, output = int(code), b64decode(encoded).decode(errors="replace")
         assert not (check and status), f"status {status} from:\n{script}\n{output}\n{self.journal()}"
         return output.strip()
 
@@ -99,3 +102,15 @@ class Guest:
             self._process.wait()
             self._lines.close()
             self._socket.close()
+
+
+@contextmanager
+def running(cache: Path, disk: Path) -> Iterator[Guest]:
+    """Boot from a disk, and delete it afterwards."""
+    machine = Guest(max((cache / "tree/boot").glob("vmlinuz-*")), disk)
+    try:
+        machine.boot()
+        yield machine
+    finally:
+        machine.close()
+        disk.unlink()

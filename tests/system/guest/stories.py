@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.system.guest import image
-from tests.system.guest.machine import Guest
+from tests.system.guest.machine import running
 from tests.system.service.page import block, single_server
 
 DRIVERS = ("raw_exec", "exec", "docker", "podman")
@@ -54,14 +54,8 @@ GROUP = """
 @pytest.fixture(scope="module")
 def guest(tmp_path_factory):
     cache = Path(os.environ["ENCAMP_TEST_CACHE"], "guest")
-    disk = image.build(cache, tmp_path_factory.mktemp("guest"))
-    machine = Guest(max((cache / "tree/boot").glob("vmlinuz-*")), disk)
-    try:
-        machine.boot()
+    with running(cache, image.with_older_release(cache, tmp_path_factory.mktemp("guest"))) as machine:
         yield machine
-    finally:
-        machine.close()
-        disk.unlink()
 
 
 def job(name, drivers=DRIVERS, delay="0s", more=""):
@@ -156,14 +150,16 @@ def test_the_older_release_runs_all_drivers(guest):
     assert guest.run(f"stat -f -c %T {CGROUPS}") == "cgroup2fs"
     guest.run(f"docker import /srv/image.tar {IMAGE}; podman import /srv/image.tar {IMAGE}")
     guest.write("/etc/encamp/drivers.hcl", CONFIG)
-    follow(guest, *block("One machine"))
+    guest.run("encamp operator install-service -role both; systemctl enable --now encamp encamp-leave")
     tasks = start(guest, "old")
     assert "/system.slice/encamp-tasks.service/" in cgroup(guest, tasks["exec"])
 
 
 def test_an_upgrade_with_the_old_units_recovers_tasks_and_starts_new_ones(guest):
     before = pids(guest, "old")
-    follow(guest, *block("Upgrade", "shell upgrade"))
+    guest.run(
+        "/opt/encamp/bin/pip install --no-compile --upgrade /srv/encamp-*.whl; systemctl restart encamp"
+    )
     assert_recovered(guest, "old", before)
     tasks = start(guest, "between")
     assert "/system.slice/encamp-tasks.service/" in cgroup(guest, tasks["exec"])
@@ -176,7 +172,7 @@ def test_an_upgrade_with_the_old_units_recovers_tasks_and_starts_new_ones(guest)
 
 def test_new_units_leave_running_tasks_where_they_are(guest):
     before = pids(guest, "old")
-    follow(guest, *block("Upgrade", "shell units"))
+    guest.run("encamp operator install-service -role both; systemctl restart encamp")
     assert_recovered(guest, "old", before)
     assert_equal_shares(guest, start(guest, "four", delay="10s"))
     groups = [cgroup(guest, pid) for pid in before.values()]
@@ -312,7 +308,7 @@ def test_podman_gets_gpus_as_cdi_devices(guest):
         "/etc/cdi/gpu.json",
         json.dumps({"cdiVersion": "0.5.0", "kind": "nvidia.com/gpu", "devices": [device]}),
     )
-    said = guest.run("cd /; /opt/encamp/bin/python /srv/encamp/tests/guest/gpu_task.py GPU-1 GPU-2")
+    said = guest.run("cd /; /opt/encamp/bin/python /srv/encamp/tests/system/guest/gpu_task.py GPU-1 GPU-2")
     assert "GPU-1: yes" in said and "GPU-2: this node has no CDI specification" in said
 
 
