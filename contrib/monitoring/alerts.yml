@@ -29,6 +29,13 @@ groups:
         annotations:
           summary: "Server {{ $labels.instance }} is far behind the others"
           description: "encamp operator autopilot health"
+      - alert: EncampCertificateExpires
+        expr: encamp_certificate_remaining_seconds < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The HTTPS certificate of {{ $labels.instance }} expires within two weeks"
+          description: "encamp cluster status"
       - alert: EncampNodesDown
         expr: sum(encamp_nodes{status=~"down|disconnected"}) > 0
         for: 10m

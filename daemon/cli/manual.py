@@ -20,7 +20,7 @@ def pages() -> dict[str, str]:
     found = [page for folder in _FOLDERS for page in (root / folder).iterdir() if page.name.endswith(".md")]
     # `encamp help` prints an index of its own
     found = [page for page in found if page.name != "README.md"]
-    found.append(files("daemon") / "CHANGELOG.md")
+    found += [files("daemon") / name for name in ("CHANGELOG.md", "SECURITY.md")]
     texts = {page.name.removesuffix(".md").lower(): page.read_text("utf-8") for page in found}
     decisions = sorted(page.read_text("utf-8") for page in (root / "decisions").iterdir())
     texts["decisions"] = "\n#".join(["# Design decisions\n", *decisions])

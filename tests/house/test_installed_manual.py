@@ -8,7 +8,8 @@ from daemon.cli.manual import pages
 #: these describe how encamp is developed and measured.
 ABOUT_THE_SOURCE = {"benchmarks", "changelog", "decisions"}
 CHECKOUT = re.compile(
-    r"contrib/|\.venv|\bdocs/manual/|\]\(\.\./\.\./|\bmake (demo|cluster|test|bench|dist)\b|checkout of encamp"
+    r"contrib/|\.venv|(?<!\()\bdocs/manual/|\]\(\.\./\.\./|\bmake (demo|cluster|test|bench|dist)\b|checkout of encamp"
+    r"|source directory|pip install \.$"
 )
 
 

@@ -43,8 +43,8 @@ def test_all_metrics_are_scraped_and_the_alerts_are_evaluated(agent, start, tmp_
     agent.run("job", "run", "-detach", agent.job(service("huge", memory=10_000_000)))
 
     def missing():
-        # those of the mesh exist only while a sidecar runs, and a loop's failures once it has failed
-        absent = ("encamp_connect_", "encamp_node_loop_failures_total")
+        # this agent has no sidecar, no loop that has failed, and no TLS
+        absent = ("encamp_connect_", "encamp_node_loop_failures_total", "encamp_certificate_")
         expected = {name for name in METRICS if not name.startswith(absent)}
         return expected - set(read(prometheus, "label/__name__/values"))
 

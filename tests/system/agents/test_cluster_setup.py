@@ -196,6 +196,7 @@ def test_certificates_are_renewed_under_steady_requests_and_follow_a_new_ca(mach
     first.set_up("init")
     (user.home / "ca.pem").write_text(first.as_root("cluster", "ca"))
     assert user.shell(sys.executable, "-c", CLIENT, first.ip) == "4\n"
+    assert "encamp_certificate_remaining_seconds" in first.as_root("operator", "metrics")
     first.as_root("operator", "snapshot", "save", "before.snap")
     rotated = first.as_root("cluster", "ca", "-rotate")
     assert "ACL tokens" in first.as_root("operator", "snapshot", "restore", "-yes", "before.snap", code=None)

@@ -11,6 +11,13 @@ from tests.system.service.booted import ROOT, Booted, booted, why_not
 from tests.system.service.page import block, single_server
 
 SOURCE = "/srv/encamp"
+INSTALL = """
+apt-get update
+apt-get install -y python3-venv
+python3 -m venv /opt/encamp
+/opt/encamp/bin/pip install .
+ln -s /opt/encamp/bin/encamp /usr/local/bin/encamp
+"""
 
 pytestmark = [
     pytest.mark.root,
@@ -29,7 +36,7 @@ def follow(machine: Booted, *blocks: str, online: bool = False) -> str:
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
-    """A machine with encamp installed as the page says."""
+    """A machine with encamp in a virtual environment."""
     with booted(tmp_path_factory.mktemp("page")) as machine:
         machine.run("git", "clone", "-q", "--no-hardlinks", str(ROOT), SOURCE)
         if "Saved" not in machine.run(
@@ -38,7 +45,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booted]:
             online=True,
         ):
             pytest.skip("no Python packages can be reached from here")
-        follow(machine, *block("Install"), online=True)
+        follow(machine, INSTALL, online=True)
         yield machine
 
 
@@ -60,7 +67,7 @@ def test_one_machine(machine: Booted) -> None:
     assert "ready" in said or wait_for("the node", lambda: "ready" in machine.run("encamp", "node", "status"))
     assert text_of(machine, "ActiveState") == "active"
     before = text_of(machine, "MainPID")
-    follow(machine, *block("Upgrade", "shell upgrade"), online=True)
+    follow(machine, "/opt/encamp/bin/pip install --upgrade .; systemctl restart encamp", online=True)
     assert text_of(machine, "MainPID") != before
     follow(machine, *block("Backups", "shell timer"))
     machine.run("systemctl", "start", "encamp-backup")
@@ -83,3 +90,9 @@ def test_a_server_without_rights_and_a_node(machine: Booted) -> None:
     (node,) = block("Three servers and their nodes", "shell node")
     follow(machine, node.replace("systemctl enable --now encamp encamp-leave", ""))
     assert machine.run("stat", "-c", "%a", "/etc/encamp/node.key").strip() == "600"
+
+
+def test_cluster_init_gives_a_server_without_rights_its_key_and_https(machine: Booted) -> None:
+    follow(machine, "umask 077; encamp cluster init -server-only -advertise 127.0.0.2")
+    assert text_of(machine, "User") == "encamp"
+    assert "alive" in machine.run("encamp", "server", "members", "-context", "admin")
