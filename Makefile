@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -38,6 +38,13 @@ $(VENV)/.dev: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp and the tools for tests and checks into $(VENV) ..."
 	@$(INSTALL) -e '.[dev]'
 	@touch $(VENV)/.base $(VENV)/.test $@
+
+$(VENV)/.dist: $(VENV)/.base
+	@$(INSTALL) -e '.[dist]'
+	@touch $@
+
+dist: $(VENV)/.dist  ## the wheel, the self-contained file and their checksums, in dist/; needs micromamba
+	@$(BIN)/python -m contrib.release.build "$(CACHE)/dist" $(or $(OUT),dist)
 
 demo: $(VENV)/.base  ## install, run a real job on a development agent, show it, clean up
 	@$(BIN)/python contrib/demo/demo.py
@@ -70,9 +77,12 @@ test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed v
 	@build/lowest/bin/python contrib/demo/demo.py > /dev/null
 	@build/lowest/bin/python -m pytest $(PLUGINS) -q -rsfE -m "not long" tests/unit/cli/test_command_line.py tests/unit/http/test_over_http.py tests/unit/http/test_http_api.py
 
-test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
+# one virtual machine for each file, at the same time
+STORY ?= stories one_file
+test-guest: $(VENV)/.dev $(VENV)/.dist  ## Debian 13 under QEMU; needs root on Debian, and micromamba; STORY=one_file for the installer alone
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 tests/system/guest/stories.py
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 --durations 10 \
+		-n $(words $(STORY)) --dist loadfile $(STORY:%=tests/system/guest/%.py)
 
 test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Python; needs root and micromamba
 	@contrib/dev/prepare-machine
