@@ -16,6 +16,7 @@ from tests.support import loginkit
 from tests.support.agent_fixtures import BOTH_ROLES
 from tests.support.browser import chromium
 from tests.support.harness import wait_for
+from tests.support.jobs import service
 
 pytestmark = pytest.mark.long
 with_acls = pytest.mark.parametrize("agent", ["acl"], indirect=True)
@@ -462,3 +463,77 @@ def test_the_overview_says_that_a_server_has_failed(tmp_path, page):
         shows(page, "one more failure loses the quorum")
     finally:
         cluster.stop()
+
+
+def test_a_launch_is_forced_and_its_failure_outlasts_garbage_collection(agent, page):
+    policies = "restart { attempts = 0 }\nreschedule { attempts = 0 }"
+    text = service(
+        "nightly",
+        type_="batch",
+        args=json.dumps(["-c", f"echo '{MARKUP}' >&2; sleep 3; exit 3"]),
+        group=policies,
+    )
+    admin(
+        agent,
+        "job",
+        "run",
+        agent.job(text.replace('group "g"', 'periodic { crons = ["@yearly"] }\ngroup "g"')),
+    )
+    page.goto(f"http://{agent.http}/ui/jobs/nightly@default")
+    shows(page, "Next launch")
+    confirm(page, "Launch now")
+    shows(page, "failed (g/t: exited with code 3)")
+    follow(page, "Logs")
+    shows(page, MARKUP)
+    admin(agent, "system", "gc")
+    follow(page, "Failures")
+    shows(page, MARKUP, "pre.output")
+    follow(page, "Overview")
+    shows(page, "job nightly, g/t: exited with code 3")
+
+
+@with_acls
+def test_the_logs_of_a_job_are_merged_and_a_shell_edits_a_file(agent, page):
+    admin(
+        agent,
+        "job",
+        "run",
+        agent.job(job("cart", "echo replica $NOMAD_ALLOC_INDEX; exec sleep 600", group="count = 2")),
+    )
+    page.goto(admin(agent, "ui", "-show-url", "cart").strip())
+    follow(page, "Logs")
+    shows(page, "replica 0")
+    shows(page, "replica 1")
+    page.goto(f"http://{agent.http}/ui/allocations/{agent.running('cart')[0]['ID']}/shell")
+    press(page, "Open shell")
+    shows(page, re.compile("[#$]"), ".terminal")
+    page.keyboard.type("echo /é$((6*7))x")
+    page.keyboard.press("Backspace")
+    page.keyboard.type("-; sleep 600\n")
+    shows(page, "/é42-", ".terminal")
+    page.keyboard.press("Control+c")
+    shows(page, "^C", ".terminal")
+    page.keyboard.type("seq 100 > f; busybox vi f; echo first=$(head -1 f); exit 4\n")
+    shows(page, "1/100", ".terminal")
+    page.keyboard.type("dd")
+    shows(page, "1/99", ".terminal")
+    page.keyboard.type(":wq\n")
+    shows(page, "first=2", ".terminal")
+    shows(page, "exited with code 4")
+
+
+FUZZ = r"""async () => {
+  const { Screen } = await import("/ui/assets/terminal.js");
+  const parts = [..."\x1b\n\r\b\t\x07;?[]0123456789ABCDEGHJKLMP@hlmnré😀", ...Array(9).fill("\x1b["), "999999999999"];
+  const screen = new Screen(9, 5, () => {});
+  for (let seed = 1, step = 0; step < 300_000; step++) {
+    screen.write(parts[(seed = (seed * 48271) % 2147483647) % parts.length]);
+    if (screen.lines.length !== 5 || screen.lines.some((line) => line.length !== 9)) return -step;
+  }
+  return screen.history.length;
+}"""
+
+
+def test_no_output_breaks_the_terminal(agent, page):
+    page.goto(f"http://{agent.http}/ui/")
+    assert page.evaluate(FUZZ) == 1000

@@ -27,9 +27,9 @@ const ROUTES = [
   ["jobs/(.+@[^/]+)/edit", run],
   // Nomad's command line does not escape the slash in the id of a launched job
   ["jobs/(.+@[^/]+)(?:/([^/]+))?", job],
-  ["jobs/(.+?)(?:/(versions|definition|deployments|evaluations|services|allocations))?", job],
+  ["jobs/(.+?)(?:/(logs|failures|versions|definition|deployments|evaluations|services|allocations))?", job],
   ["allocations", list("allocs", "Allocations")],
-  ["allocations/([^/]+)(?:/(logs|fs))?", allocation],
+  ["allocations/([^/]+)(?:/(logs|fs|shell))?", allocation],
   ["deployments", list("deployments", "Deployments")],
   ["evaluations", (page) => (page.query("currentEval") ? evaluation(page, page.query("currentEval")) : evaluations(page))],
   ["evaluations/([^/]+)", evaluation],

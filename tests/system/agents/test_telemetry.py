@@ -57,8 +57,8 @@ def metrics(agent: Agent) -> set[str]:
 
 
 def test_all_metrics_of_the_table_are_there(agent: Agent) -> None:
-    # this agent has no sidecar (see test_mesh.py), no loop that has failed, and no TLS
-    absent = ("encamp_connect_", "encamp_node_loop_failures_total", "encamp_certificate_")
+    # this agent has no sidecar (see test_mesh.py), no loop that has failed, no TLS, and no failures or launches
+    absent = ("encamp_connect_", "encamp_node_loop_failures_total", "encamp_certificate_", "encamp_job_la")
     assert metrics(agent) == {name for name in METRICS if not name.startswith(absent)}
 
 

@@ -203,6 +203,7 @@ telemetry {
   address                    = "10.0.0.5"
   publish_allocation_metrics = false
   require_token = true
+  max_jobs = 5
   default_to_json = true
 }
 plugin "docker" {
