@@ -33,12 +33,15 @@ def with_failures(
         top = parent
     row = tables.failures.get(top.key)
     kept = row.current(day_ns) if row is not None else ()
+    group = job.group(after.task_group)
+    unlimited = {each.name for each in group.tasks if each.driver == "raw_exec"} if group is not None else ()
     for each in sorted(found, key=lambda each: each.last_ns):
         # a node's clock may be wrong, or its report late
         at_ns = each.last_ns if day_ns - FAILURES_KEPT_NS // 2 < each.last_ns < day_ns else day_ns
         where: dict[str, Any] = {
             "launch_id": "" if top is job else job.id,
             "job_version": after.job_version if top is job else top.version,
+            "memory_limit_bytes": 0 if each.task in unlimited else each.memory_limit_bytes,
             "group": after.task_group,
             "alloc_id": after.id,
             "node_id": after.node_id,

@@ -516,7 +516,7 @@ def test_the_logs_of_a_job_are_merged_and_a_shell_edits_a_file(agent, page):
     page.keyboard.type("seq 100 > f; busybox vi f; echo first=$(head -1 f); exit 4\n")
     shows(page, "1/100", ".terminal")
     page.keyboard.type("dd")
-    shows(page, "1/99", ".terminal")
+    shows(page, "282930", ".terminal")
     page.keyboard.type(":wq\n")
     shows(page, "first=2", ".terminal")
     shows(page, "exited with code 4")

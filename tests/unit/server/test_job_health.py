@@ -22,6 +22,7 @@ from daemon.node.runner import task_events
 from daemon.server.views.overview import Counts
 from daemon.server.views.tables import TABLES
 from daemon.state.allocs.task_packing import mentions_restart, pack_states
+from daemon.state.commands import AllocClientUpdate, ClientUpdate
 from daemon.state.state import State
 from tests.support.serverkit import make_job
 
@@ -154,18 +155,19 @@ async def test_a_requested_restart_is_no_crash_loop(kit, story, expected):
 async def test_failing_checks_count(kit):
     node = await kit.node()
     await deployed(kit, node, make_job(count=2))
-    services = kit.server.context.state.services
 
-    def report(alloc, status):
+    async def report(alloc, status):
         facts = {"namespace": "default", "job_id": "web", "alloc_id": alloc.id, "node_id": node.id}
-        services.put(alloc.id, [ServiceInstance(id=alloc.id, service_name="web", status=status, **facts)], 1)
+        services = (ServiceInstance(id=alloc.id, service_name="web", status=status, **facts),)
+        update = ClientUpdate(alloc_id=alloc.id, client_status=ClientStatus.RUNNING, services=services)
+        await kit.server.propose(AllocClientUpdate(time_ns=1, node_id=node.id, updates=(update,)))
 
     for status, expected in (
         (Health.FAILING, ["degraded", "unhealthy"]),
         (Health.PASSING, ["degraded", "healthy"]),
     ):
         for alloc, word in zip(kit.live("web"), expected, strict=True):
-            report(alloc, status)
+            await report(alloc, status)
             assert await health(kit) == word
 
 
