@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from daemon.api.acl import TOKENS
+from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.csi import CSI_LIST
 from daemon.api.namespaces import NAMESPACES
@@ -18,6 +19,7 @@ from daemon.api.resources import PLAIN_RESOURCES
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.text import clean, field_text
+from daemon.cli.views.alerts import severity
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.quota import QuotaResources
 from tui.details import facts
@@ -125,6 +127,35 @@ class VariablePage(ListingPage):
             self.app.toast("reveal the value with enter first")
 
 
+class AlertsPage(ListingPage):
+    """The current alerts. A row stands for its job or node, too."""
+
+    def __init__(self) -> None:
+        super().__init__("Alerts", "alerts", "alerts", _alerts)
+
+    def _read_if_stale(self) -> None:
+        # a disk or a server fails without a change of the state
+        self._index = -1
+        super()._read_if_stale()
+
+    def open_row(self, grid: Grid) -> None:
+        """Open the job or the node, or else show the whole text."""
+        if (row := grid.selected) is not None and not (row["job"] or row["node"]):
+            self.app.push_screen(Page("alert", [Pane("Alert", text=row["text"], is_prose=True)]))
+        else:
+            super().open_row(grid)
+
+
+async def _alerts(app: Host) -> list[Row]:
+    return [
+        {"id": each.id, "status": severity(each), "since": each.since_ns, "summary": each.summary, "job": each.job_id,
+         "namespace": each.namespace, "node": each.node_id,
+         "text": "\n".join(map(clean, (each.summary, *each.details)))}
+        for page in await app.runner.pages(ALERT_LIST, app.namespace)
+        for each in page.alerts
+    ]  # fmt: skip
+
+
 async def _variables(app: Host) -> list[Row]:
     return [
         {"id": each.path, "namespace": each.namespace, "lock": "held" if each.lock else "",
@@ -227,6 +258,7 @@ def tasks_page(target: Mapping[str, str]) -> Page:
 
 
 LISTINGS: dict[str, Callable[[], Page]] = {
+    "alerts": AlertsPage,
     "variables": partial(ListingPage, "Variables", "variables", "variables", _variables),
     "volumes": partial(ListingPage, "Volumes", "volumes", "volumes", _volumes),
     "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespaces", _namespaces),

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from daemon.api.resource import PlainResource, label_of
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.cli.text import clean, size, span
+from daemon.cli.views.alerts import STYLES
 from tui import formatting
 from tui.formatting import Styled
 
@@ -243,6 +244,12 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _optional("algorithm", "Algorithm", 10, "default"),
         _text("join_key", "Join key", 8, 1),
         _text("description", "Description", 20, grows=True),
+    ),
+    "alerts": (
+        Column("status", "Status", 8, lambda row, now: Styled(row["status"], STYLES[row["status"]])),
+        _age("since", "Since"),
+        _text("summary", "Summary", 40, grows=True),
+        _text("id", "ID", 36, 1),
     ),
     "quotas": (
         _text("id", "Quota", 16),

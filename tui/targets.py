@@ -53,6 +53,10 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
     if table in ("evals", "deployments"):
         kind = table.removesuffix("s")
         return {kind: id_, "job": row["job"], "namespace": row["namespace"], "name": row["job"]}
+    if table == "alerts":
+        about = {"job": row["job"], "namespace": row["namespace"]} if row["job"] else {}
+        about |= {"node": row["node"], "node_name": row["node"][:8]} if row["node"] else {}
+        return {**about, "alert": id_, "name": row["job"] or id_}
     if table == "volumes":
         return {"volume": id_, "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
     if table in _NAMED:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from daemon.api.allocs import TaskUsage
 from daemon.api.operation import Operation
 from daemon.model.acl import TokenStub
+from daemon.model.alert import Alert
 from daemon.model.job import Job
 from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
 from daemon.model.scopes import Namespace, NodePool
@@ -64,6 +65,7 @@ class Answers:
                 "namespaces": (Namespace(name="default"), Namespace(name="shop", quota="shop", description="The shop"))
             },
             "NodePool.List": {"node_pools": (NodePool(name="default"), NodePool(name="gpu", description="Training"))},
+            "Alert.List": {"alerts": (Alert(id="cluster/server/s3", summary="server s3 is down"),)},
             "Quota.ListQuotaSpecs": {"quotas": (QuotaSpec(name="shop", limits=(limit,)),)},
             "Quota.ListQuotaUsages": {"usages": (QuotaUsage(name="shop", used={"europe": used}),)},
             "ACL.ListTokens": {

@@ -58,6 +58,7 @@ SCREENS = {
     "volume": ": =volumes enter enter",
     "namespaces": ": =namespaces enter j",
     "pools": ": =pools enter j",
+    "alerts": ": =alerts enter",
     "quotas": ": =quotas enter",
     "tokens": ": =tokens enter j",
     "token": ": =tokens enter j enter",

@@ -173,6 +173,7 @@ class Agent:
         config = msgspec.structs.replace(server_config(self.config, self.data_dir), cluster=cluster)
         ports = dataclasses.replace(ports, wrapping_keys=wrapping_keys(self._keys, self.data_dir))
         self._server = Server(config, ports)
+        self._server.page_url = self._http.page_url
         await self._server.start(self._dispatcher, on_fatal=self._die)
         self._dispatcher.add(ServerDiagnosis(self._diagnosis, self._server))
         self._server.connections.use(self._peer_of)

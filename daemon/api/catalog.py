@@ -5,6 +5,7 @@
 
 from daemon.api.acl import *
 from daemon.api.agent import *
+from daemon.api.alerts import *
 from daemon.api.alloc_files import *
 from daemon.api.allocs import *
 from daemon.api.audit import *

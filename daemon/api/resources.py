@@ -6,6 +6,7 @@ Commands about one kind import the module of that kind instead, so that they sta
 from typing import Any
 
 from daemon.api.acl import POLICIES, ROLES, TOKENS
+from daemon.api.alerts import NOTIFIERS
 from daemon.api.backups import BACKUP_TARGETS
 from daemon.api.login import AUTH_METHODS, BINDING_RULES
 from daemon.api.namespaces import NAMESPACES
@@ -19,6 +20,7 @@ RESOURCES: tuple[Resource[Any], ...] = (
     NODE_POOLS,
     NAMESPACES,
     BACKUP_TARGETS,
+    NOTIFIERS,
     POLICIES,
     ROLES,
     AUTH_METHODS,

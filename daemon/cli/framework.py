@@ -17,7 +17,7 @@ import click
 
 from daemon.cli import complain, shaping
 from daemon.cli.console import Console, PipeClosed
-from daemon.cli.registry import ALIASES, MISSING, Entry, child
+from daemon.cli.registry import ALIASES, DEFAULTS, MISSING, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError, InvalidInput
 
@@ -321,6 +321,13 @@ class LazyGroup(_Common, click.Group):
                     ["-v", "-version", "--version"], help="Print the version.", callback=_show_version, **flag
                 )
             )
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Insert the group's default command, if there are only options."""
+        if self.path in DEFAULTS and not ctx.resilient_parsing and (not args or args[0].startswith("-")):
+            is_named = {*self.list_commands(ctx), *ctx.help_option_names} & {*args}
+            args = args if is_named else [DEFAULTS[self.path], *args]
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Names of its commands, in the registry's order."""

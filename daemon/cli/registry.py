@@ -140,6 +140,15 @@ TABLE: tuple[Entry, ...] = (
     *plain_commands(
         "backup-target", "a backup target", "backup targets", "Manage the storage locations of backups."
     ),
+    Entry("alerts", "", "List what is wrong now, and silence notifications."),
+    Entry("alerts list", "alerts:list_", "List the alerts and silences. This is the default."),
+    Entry("alerts silence", "alerts:silence", "Mute some alerts for a time."),
+    Entry("alerts unsilence", "alerts:unsilence", "End a silence."),
+    Entry("notifier", "", "Send alerts to webhooks, mail and chat services."),
+    Entry("notifier apply", "alerts:apply", "Create or replace a notifier."),
+    Entry("notifier list", "alerts:notifiers", "List the notifiers, and whether they work."),
+    Entry("notifier test", "alerts:test", "Send a test message."),
+    Entry("notifier delete", "alerts:delete", "Delete a notifier."),
     Entry("node", "", "Inspect and manage the nodes that run tasks."),
     Entry("node status", "node_status:status", "List nodes, or show one node."),
     Entry(
@@ -342,6 +351,9 @@ ALIASES = {
     "node-status": "node status",
     "alloc-status": "alloc status",
 }
+
+#: group -> the command that runs if none is named.
+DEFAULTS = {"alerts": "list"}
 
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {

@@ -15,6 +15,7 @@ from daemon.model.errors import Conflict, InvalidInput
 if TYPE_CHECKING:
     from daemon.api.resource import PlainResource
     from daemon.jobspec.diagnostics import Diagnostic
+    from daemon.model.alert import Notifier
 
 T = TypeVar("T")
 
@@ -44,11 +45,24 @@ def load(
 
 def read_plain(resource: PlainResource[T], data: bytes, name: str) -> tuple[T, tuple[Diagnostic, ...]]:
     """The object in a file, and warnings. Raises: InvalidInput."""
+    return _read_checked(resource.noun, resource.row, resource.validate, data, name)
+
+
+def read_notifier(data: bytes, name: str) -> tuple[Notifier, tuple[Diagnostic, ...]]:
+    """Like `read_plain`."""
+    from daemon.model.alert import Notifier, check_notifier
+
+    return _read_checked("notifier", Notifier, check_notifier, data, name)
+
+
+def _read_checked(
+    noun: str, struct: type[T], check: Callable[[T], None], data: bytes, name: str
+) -> tuple[T, tuple[Diagnostic, ...]]:
     from daemon.jobspec.scope_file import read_struct
 
-    row, warnings = read_struct(data, name, resource.noun, resource.row)
+    row, warnings = read_struct(data, name, noun, struct)
     try:
-        resource.validate(row)
+        check(row)
     except InvalidInput as error:
         raise InvalidInput(f"{name}: {error.message}") from None
     return row, warnings

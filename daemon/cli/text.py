@@ -11,8 +11,13 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from daemon.model.wording import iso as iso
+from daemon.model.wording import many as many
+from daemon.model.wording import size as size
+from daemon.model.wording import span as span
+
 if TYPE_CHECKING:
-    from datetime import tzinfo
+    pass
 
 NONE = "<none>"
 _NS = 1_000_000_000
@@ -188,45 +193,11 @@ def short(id_: str, verbose: bool = False) -> str:
     return id_ if verbose else id_[:8]
 
 
-def iso(at_ns: int, zone: tzinfo | None = None) -> str:
-    """A wall-clock time as ISO 8601 with its offset, by default in the local time zone; "" for 0."""
-    if at_ns <= 0:
-        return ""
-    from datetime import UTC, datetime
-
-    when = datetime.fromtimestamp(at_ns // _NS, UTC).astimezone(zone)
-    text = when.isoformat(timespec="seconds")
-    return text.removesuffix("+00:00") + "Z" if text.endswith("+00:00") else text
-
-
 def age(at_ns: int, now_ns: int) -> str:
     """The time since `at_ns`, in at most nine characters up to a hundred days; "" for 0."""
     if at_ns <= 0:
         return ""
     return f"{span(max(0, now_ns - at_ns) / _NS)} ago"
-
-
-def span(seconds: float) -> str:
-    """A rounded duration: the two largest units, or only the largest when its value is 10 or more."""
-    if seconds < 60:
-        return f"{int(seconds)}s"
-    for small, large, size, per in (("s", "m", 60, 60), ("m", "h", 3600, 60), ("h", "d", 86400, 24)):
-        if seconds < size * 10 or large == "d":
-            whole = int(seconds // size)
-            rest = int(seconds % size // (size / per))
-            return f"{whole}{large}{rest}{small}" if rest and whole < 10 else f"{whole}{large}"
-        if seconds < size * (60 if large == "m" else 24):
-            return f"{int(seconds // size)}{large}"
-    return ""
-
-
-def size(count: float) -> str:
-    """Bytes in binary units: `1.5 MiB`."""
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if abs(count) < 1024:
-            return f"{int(count)} {unit}" if unit == "B" else f"{count:.1f} {unit}"
-        count /= 1024
-    return f"{count:.1f} TiB"
 
 
 def field_text(row: object, field: str) -> str:
@@ -241,11 +212,6 @@ def field_text(row: object, field: str) -> str:
     if isinstance(value, tuple):
         return ", ".join(map(str, value))
     return str(value).lower() if isinstance(value, bool) else str(value)
-
-
-def many(count: int, noun: str) -> str:
-    """`1 node`, `3 nodes`."""
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def boolean(value: object) -> str:

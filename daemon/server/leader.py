@@ -16,6 +16,8 @@ from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import Workers
 from daemon.model.server import ServerRecord
 from daemon.server.admission import Admission, Load
+from daemon.server.alerts.controller import AlertController, Examine
+from daemon.server.alerts.delivery import Deliveries
 from daemon.server.auth.replication import Replication
 from daemon.server.auth.revocations import Revocations
 from daemon.server.auth.tokens import ExpiredTokens, TokenStore
@@ -67,6 +69,8 @@ class Leader:
         regions: RegionRouter,
         encrypter: Encrypter,
         tokens: TokenStore,
+        examine: Examine,
+        deliveries: Deliveries,
     ) -> None:
         self._context = context
         self._log = log_
@@ -84,6 +88,8 @@ class Leader:
         repositories = Repositories(context, tokens)
         self.volumes = add(VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet))
         add(StateBackups(context, repositories, encrypter))
+        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine))
+        self.deliveries = add(deliveries)
         add(DrainController(context))
         add(DeploymentController(context))
         add(DependencyController(context))

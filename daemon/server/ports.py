@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from daemon.server.alerts.sender import Send, send
 from daemon.server.clock import Clock
 from daemon.server.cluster.peers import Resolve, as_they_are
 from daemon.server.context import Ids
@@ -49,3 +50,5 @@ class ServerPorts:
     wrapping_keys: WrappingKeys | None = None
     #: makes a key that signs tokens, and its public half.
     signing_key: Callable[[], tuple[bytes, str]] = new_signing_key
+    #: sends a notification.
+    notify: Send = send

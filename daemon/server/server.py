@@ -20,6 +20,8 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
+from daemon.server.alerts.delivery import Deliveries
+from daemon.server.alerts.messages import own_ui_url
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
 from daemon.server.auth.keyring import Keyring
@@ -92,6 +94,8 @@ class Server:
         self.removal_check: RemovalCheck
         self.bootstrap: Bootstrap | None = None
         self.backups: Backups | None = None
+        #: where its agent serves the web UI; "": nowhere.
+        self.page_url: Callable[[], str] = str
         #: None: this server does not gossip.
         self.pool: GossipPool | None = None
         #: the pool of all regions.
@@ -233,9 +237,10 @@ class Server:
         relay = Relay(log_, self.peers, dispatcher)
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
+        self._diagnosis = DiagnosisEndpoints(log_.server_id, self.directory, self.peers, dispatcher)
         dispatcher.add(
             AuditEndpoints(context, self.config.audit, self.peers, me),
-            DiagnosisEndpoints(log_.server_id, self.directory, self.peers, dispatcher),
+            self._diagnosis,
             GossipEndpoints(self.pool, self.wan),
             JoinEndpoints(context, self.config, self.keyring, self.peers),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
@@ -291,10 +296,17 @@ class Server:
             regions=self.regions,
             encrypter=self.encrypter,
             tokens=self.tokens,
+            examine=self._diagnosis.examine,
+            deliveries=Deliveries(
+                self.context, self.encrypter, self.ports.notify, partial(self._ui_url, log_)
+            ),
         )
         self._leader = leader
         self._served_term.raise_to(log_.term)
         await leader.start(self._grace.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
+
+    def _ui_url(self, log_: Log) -> str:
+        return own_ui_url(self.page_url(), self.directory.record(log_).rpc_address, self.config.name)
 
     async def _follow_leadership(self, log_: Log) -> None:
         """Start and stop the leader's services as the log says. One leadership is one term."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from daemon.api.acl import POLICIES, ROLES, TOKENS
+from daemon.api.alerts import NOTIFIERS
 from daemon.api.login import AUTH_METHODS, BINDING_RULES
 from daemon.api.namespaces import NAMESPACES
 from daemon.api.node_pools import NODE_POOLS
@@ -19,6 +20,7 @@ from daemon.api.quotas import QUOTAS
 from daemon.api.resource import Resource
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
+from daemon.model.alert import Reported, Silence, StoredNotifier
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.backup import BackupRepository
@@ -196,9 +198,13 @@ class Tables:
         indexed("csi_calls", ControllerCall, self.csi_calls, "csi",
                 lambda tables, row: tables.csi_calls.put((*row.key, row.node_id), row))
         self.backup_repositories = table("backup_repositories", BackupRepository, lambda row: row.key, "volumes", _FEW)
+        self.notifiers = of(NOTIFIERS, StoredNotifier)
+        self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
+        self.silences = table("silences", Silence, lambda row: row.pattern, "alerts", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
-            self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories]
+            self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
+            self.notifiers]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

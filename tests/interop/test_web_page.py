@@ -17,6 +17,7 @@ from tests.support.agent_fixtures import BOTH_ROLES
 from tests.support.browser import chromium
 from tests.support.harness import wait_for
 from tests.support.jobs import service
+from tests.support.webkit import Web, serving
 
 pytestmark = pytest.mark.long
 with_acls = pytest.mark.parametrize("agent", ["acl"], indirect=True)
@@ -108,6 +109,22 @@ def confirm(page, name, fill=None):
         dialog.locator("input").fill(fill)
     dialog.get_by_role("button", name=name, exact=True).click()
     page.expect(dialog).to_have_count(0)
+
+
+def test_alerts_are_listed_and_silenced(agent, page):
+    with serving(Web({})) as web:
+        admin(agent, "notifier", "apply", "-", stdin=f'name = "ops"\nurl = "{web.url}"\nafter = "0s"')
+        admin(agent, "job", "run", "-detach", agent.job(job("cart", top='datacenters = ["none"]')))
+        page.goto(f"http://{agent.http}/ui/alerts")
+        shows(page, "notifier ops is failing")
+        shows(page, "job cart is blocked")
+        confirm(page, "Silence")
+        shows(page, "silenced")
+        confirm(page, "End")
+        page.expect(page.locator("main")).not_to_contain_text("silenced")
+        press(page, "Test")
+        page.get_by_role("dialog").get_by_role("button", name="Test").click()
+        shows(page, "status 501", "dialog")
 
 
 @with_acls

@@ -113,6 +113,8 @@ class Cluster:
         ]
         #: servers of other regions.
         self.abroad = []
+        #: state -> what the notifier of a scenario still has to report.
+        self.unreported = lambda state: []
         self.faults = Faults(world, self.servers, self.nodes)
         self.users = Users(world, addresses, [node.identity.node_id for node in self.nodes], plan.operations)
 
@@ -148,6 +150,7 @@ class Cluster:
                 left = unrest(leader.state, self.nodes, leader.machine.wall_ns())
                 left += strangers([*self.servers, *self.abroad])
                 left += unfinished([leader, *self.abroad])
+                left += self.unreported(leader.state)
             late = self.leader is not None and world.loop.time() > calm_s + LOOKED_AT_S
             for what in overdue(self.leader.state, calm_ns)[:3] if late else ():
                 world.violated(what)

@@ -17,6 +17,7 @@ from daemon.model.policies import EphemeralDisk, PeriodicConfig
 from daemon.model.resources import Resources
 from daemon.model.volume import DynamicVolume
 from tests.sim.abroad import two_regions
+from tests.sim.alerts import alerts
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
 from tests.sim.catalog import catalog
 from tests.sim.csi import csi_volumes
@@ -352,6 +353,7 @@ SCENARIOS = {
         a_majority_returns,
         dependencies,
         multiregion,
+        alerts,
         quotas,
         csi_volumes,
         moving_volumes,

@@ -113,7 +113,7 @@ class SimServer:
         dispatcher = Dispatcher()
         # the same everywhere, and from no randomness of its own
         ports |= {"wrapping_keys": WrappingKeys((b"w" * 32,)), "signing_key": lambda: (b"signs", "public")}
-        server = Server(config, ServerPorts(**ports))
+        server = Server(config, ServerPorts(**ports, notify=lambda order: self.world.notify(order)))
         try:
             await server.start(dispatcher, on_fatal=lambda why: self.world.violated(f"{process.name}: {why}"))
             listener = SimListener(self.world, dispatcher, self.target)

@@ -28,7 +28,8 @@ def test_a_cluster_keeps_its_promises(seed):
 
 
 @pytest.mark.parametrize(
-    "name", ["catalog", "dependencies", "multiregion", "quotas_short", "tokens_short", "csi_short"]
+    "name",
+    ["catalog", "dependencies", "multiregion", "quotas_short", "tokens_short", "csi_short", "alerts_short"],
 )
 def test_a_cluster_survives(name):
     check(0, name)

@@ -316,6 +316,9 @@ class Folder:
         if isinstance(resource, PlainResource):
             spec, found = spec_file.read_plain(resource, data, name)
             self._check(found)
+        elif kind == "notifier":
+            spec, found = spec_file.read_notifier(data, name)
+            self._check(found)
         elif kind == "policy":
             policy_file.read_policy(data, name)
             spec = Policy(name=stem, rules=self._text(file))

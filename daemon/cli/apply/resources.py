@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from daemon.api import csi, jobs, variables, volumes
+from daemon.api import alerts, csi, jobs, variables, volumes
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.resources import RESOURCES
 from daemon.cli import resources
@@ -161,6 +161,12 @@ class Named(Resource):
             return Difference(CREATE)
         if self.key.kind == "quota":
             found = replace(found, limits=tuple(replace(each, hash=b"") for each in found.limits))
+        if self.key.kind == "notifier" and self.spec.secrets:
+            # the stored secrets cannot be read, so the leader compares them
+            changed = session.call(alerts.NOTIFIER_COMPARE, notifier=self.spec).changed
+            found = replace(
+                found, **{key: each for key, each in self.spec.secrets.items() if key not in changed}
+            )
         if self.key.kind == "policy":
             # a file has only the rules
             self.spec = replace(self.spec, description=found.description, job_acl=found.job_acl)

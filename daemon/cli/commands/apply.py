@@ -78,7 +78,9 @@ DRIFT = 2
     help="With -watch: time between two polls. Default: 30s.",
 )
 @option(
-    "-with-policies", is_flag=True, help="With -watch: also apply ACL policies, quotas and backup targets."
+    "-with-policies",
+    is_flag=True,
+    help="With -watch: also apply ACL policies, quotas, backup targets and notifiers.",
 )
 @click.pass_context
 def apply(

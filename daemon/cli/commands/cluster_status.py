@@ -1,4 +1,4 @@
-"""`encamp cluster status`: gathers the facts for the checks in daemon/cli/cluster/findings.py."""
+"""`encamp cluster status`: gathers the facts for the checks in daemon/findings.py."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
+from daemon.api.alerts import NOTIFIER_LIST
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.backups import REPOSITORY_LIST, TARGET_LIST
 from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
 from daemon.api.https import HTTPS_ROOT
 from daemon.api.node_list import NODE_LIST
 from daemon.api.volumes import VOLUME_LIST
-from daemon.cli.cluster.findings import LEVELS, Examined, Facts, Finding, findings
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, Report, Styled, clean, table
 from daemon.cli.with_session import with_session
+from daemon.findings import LEVELS, Examined, Facts, Finding, findings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
 
@@ -34,7 +35,7 @@ _FAILURES = (Unavailable, NotLeader, DeadlineExceeded, NotFound)
 @json_option
 @with_session
 def status(session: Session, everything: bool, as_json: bool) -> int:
-    """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups and drivers.
+    """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups, drivers and notifiers.
 
     Each finding says what to do. The exit code is 2 if there is a warning or a critical finding.
     """
@@ -74,6 +75,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.ca_expires_ns = session.call(HTTPS_ROOT).root_expires_ns
         facts.targets = session.call(TARGET_LIST).targets
         facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
+        facts.notifiers = {each.name: each.problem for each in session.call(NOTIFIER_LIST).notifiers}
     return facts
 
 

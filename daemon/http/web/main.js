@@ -1,5 +1,6 @@
 // Finds the view of a URL, and draws the frame around it.
 
+import { alerts } from "./alerts.js";
 import { allocation } from "./allocation.js";
 import { ask } from "./dialog.js";
 import { h, render } from "./dom.js";
@@ -22,6 +23,7 @@ const evaluations = list("evals", "Evaluations");
 /** A view gets the page and the groups of its pattern, reads its data, and returns the function that draws it. */
 const ROUTES = [
   ["", overview],
+  ["alerts", alerts],
   ["jobs", list("jobs", "Jobs")],
   ["jobs/run", run],
   ["jobs/(.+@[^/]+)/edit", run],
@@ -49,6 +51,7 @@ const ROUTES = [
 /** The text, the path, the key after `g`, and the outline of the icon. */
 const SECTIONS = [
   ["Overview", "", "o", "M2 2h5v6H2zM9 2h5v3H9zM9 7h5v7H9zM2 10h5v4H2z"],
+  ["Alerts", "alerts", "l", "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.25v.5"],
   ["Jobs", "jobs", "j", "M2 5h12v8H2zM6 5V3h4v2M2 9h12"],
   ["Allocations", "allocations", "a", "M8 2l5.5 3v6L8 14l-5.5-3V5zM2.5 5L8 8l5.5-3M8 8v6"],
   ["Deployments", "deployments", "d", "M8 11V2M4.5 5.5L8 2l3.5 3.5M2 10v4h12v-4"],

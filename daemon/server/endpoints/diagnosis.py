@@ -27,10 +27,23 @@ class DiagnosisEndpoints:
         servers = self._directory.all()
         others = await self._peers.listeners(each for each in servers.values() if each.id != request.id)
         asked = api.DiagnoseRequest(listeners=tuple(address for each in others for address in each.listeners))
-        if request.id == self._own_id:
+        return await self._ask(request.id, asked)
+
+    async def examine(self, id_: str, is_server: bool) -> api.Diagnosis:
+        """For alerts: the diagnosis of a node or a server, without probing any port."""
+        if is_server:
+            return await self._ask(id_, api.DiagnoseRequest())
+        body = await self._dispatcher.call(
+            api.NODE_DIAGNOSE.name, encode(api.IdQuery(id=id_)), Caller(Role.LOCAL)
+        )
+        return decode(body, api.Diagnosis)
+
+    async def _ask(self, id_: str, asked: api.DiagnoseRequest) -> api.Diagnosis:
+        servers = self._directory.all()
+        if id_ == self._own_id:
             body = await self._dispatcher.call(api.AGENT_DIAGNOSE.name, encode(asked), Caller(Role.LOCAL))
             return decode(body, api.Diagnosis)
-        if request.id not in servers:
+        if id_ not in servers:
             raise NotFound("server not found; `encamp server members -verbose` shows the ids")
-        connection = await self._peers.at(servers[request.id].rpc_address)
+        connection = await self._peers.at(servers[id_].rpc_address)
         return await connection.call(api.AGENT_DIAGNOSE, asked, timeout_s=2 * PROBE_S)

@@ -15,6 +15,7 @@ from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.acl_policies import PolicyEndpoints, RoleEndpoints
 from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
+from daemon.server.endpoints.alerts import AlertEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
@@ -89,6 +90,7 @@ def endpoints(parts: Parts) -> list[object]:
         context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions, parts.to_node
     )
     own: list[object] = [
+        AlertEndpoints(context, leader, parts.tokens),
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
         BindingRuleEndpoints(context, parts.tokens),

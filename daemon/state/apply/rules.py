@@ -2,6 +2,7 @@
 
 from daemon.state.apply import (  # noqa: F401
     acl,
+    alerts,
     allocs,
     cluster,
     collect,

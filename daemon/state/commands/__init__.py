@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from daemon.model.base import Strict
 from daemon.state.commands.acl import *
+from daemon.state.commands.alerts import *
 from daemon.state.commands.allocs import *
 from daemon.state.commands.base import Command as Command
 from daemon.state.commands.cluster import *

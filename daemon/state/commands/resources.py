@@ -9,6 +9,7 @@ import msgspec
 from daemon.api.resource import PlainResource, Resource
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.state.commands.acl import AclDelete, AuthMethodDelete
+from daemon.state.commands.alerts import NotifierDelete
 from daemon.state.commands.base import Command
 from daemon.state.commands.quotas import QuotaDelete
 from daemon.state.commands.scopes import NamespaceDelete, NodePoolDelete
@@ -45,6 +46,7 @@ _DELETES: dict[str, Any] = {
     "node_pools": NodePoolDelete,
     "namespaces": NamespaceDelete,
     "acl_auth_methods": AuthMethodDelete,
+    "notifiers": NotifierDelete,
     **{table: commands.delete for table, commands in PLAIN_COMMANDS.items()},
 }
 

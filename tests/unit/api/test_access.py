@@ -71,6 +71,14 @@ Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator
 Allocations.Stats                   read-job                     operator reader
 Allocations.Traffic                 read-job                     operator reader
+Alert.List                          read-job                     operator reader
+Alert.Silence                       operator:write               operator
+Notifier.Compare                    cluster:manage               operator
+Notifier.Delete                     cluster:manage               operator
+Notifier.Test                       cluster:manage               operator
+Notifier.Upsert                     cluster:manage               operator
+Notifier.Get                        operator:read                operator reader
+Notifier.List                       operator:read                operator reader
 Backup.ListRepositories             host-volume-read             operator reader
 Backup.Password                     host-volume-export           operator
 BackupTarget.Delete                 cluster:manage               operator

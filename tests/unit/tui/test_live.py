@@ -68,6 +68,19 @@ async def watching(kit, token=""):
         yield Live(app, pilot)
 
 
+@pytest.mark.long
+async def test_an_alert_is_silenced_and_leads_to_its_job(kit):
+    await kit.run_and_settle(make_job("web"))
+    async with watching(kit) as live:
+        await live.shows("leader first")
+        await live.press("colon", *"alerts", "enter")
+        await live.shows("critical", "job web is blocked")
+        await live.press("m")
+        await live.shows("silence the alert")
+        await live.press("escape", "enter")
+        await live.shows("Submit Date")
+
+
 async def test_a_job_is_watched_explained_and_stopped(kit):
     await kit.node("n1")
     async with watching(kit) as live:

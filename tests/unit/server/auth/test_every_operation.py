@@ -32,6 +32,7 @@ LEAST = {
         Namespace.DeleteNamespace Namespace.UpsertNamespace Region.AcceptAuthority
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
+        Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem
@@ -45,7 +46,7 @@ LEAST = {
     "write-intentions": "Intention.Delete Intention.Upsert",
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
-    "read-job": """Alloc.GetServiceRegistrations Job.GetServiceRegistrations
+    "read-job": """Alert.List Alloc.GetServiceRegistrations Job.GetServiceRegistrations
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
@@ -99,10 +100,10 @@ LEAST = {
     "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
     "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks Server.Diagnose",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
-    "operator: read": """BackupTarget.Get BackupTarget.List
+    "operator: read": """BackupTarget.Get BackupTarget.List Notifier.Get Notifier.List
         JoinToken.List Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
         Operator.ServerHealth""",
-    "operator: write": "Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
+    "operator: write": "Alert.Silence Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
     "operator: snapshot-save": "Operator.SnapshotSave",
     "operator: keyring-read": "Keyring.List",
     "operator: keyring-rotate": "Connect.Rotate Keyring.Rotate",

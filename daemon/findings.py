@@ -1,4 +1,4 @@
-"""The rules of `encamp cluster status`: from facts about a cluster to findings with advice. Pure."""
+"""The rules of `encamp cluster status` and of alerts: from facts about a cluster to findings with advice. Pure."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Literal
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.node_list import NodeStub
-from daemon.cli.text import iso, many, size, span
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import PeriodicConfig
 from daemon.model.server import ServerHealth
 from daemon.model.volume import DynamicVolume
+from daemon.model.wording import iso, many, size, span
 
 #: a note is a choice that the operator may have made on purpose.
 Level = Literal["ok", "note", "warning", "critical"]
@@ -49,10 +49,10 @@ class Examined:
 
 @dataclass
 class Facts:
-    """What the command has read."""
+    """What is known about a cluster, or about a part of it."""
 
     now_ns: int
-    servers: Sequence[ServerHealth]
+    servers: Sequence[ServerHealth] = ()
     has_leader: bool = True
     nodes: Sequence[NodeStub] = ()
     #: the leader first.
@@ -65,6 +65,8 @@ class Facts:
     targets: Sequence[BackupTarget] = ()
     repositories: Sequence[BackupRepository] = ()
     volumes: Sequence[DynamicVolume] = ()
+    #: name -> why it fails, or "". None: not known.
+    notifiers: dict[str, str] | None = None
 
     def ago(self, time_ns: int) -> str:
         return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
@@ -73,13 +75,23 @@ class Facts:
 def findings(facts: Facts) -> list[Finding]:
     """Each check's problems or, if it has none, its summary."""
     found = []
-    for check, rule in _RULES.items():
-        rows = [
-            Finding(check=check, level=level, text=text, advice=advice) for level, text, advice in rule(facts)
-        ]
+    for check in _RULES:
+        rows = _checked(facts, check)
         has_problem = any(each.level in LEVELS[2:] for each in rows)
         found += [each for each in rows if each.level != "ok" or not has_problem]
     return found
+
+
+def problems(facts: Facts, check: str) -> list[Finding]:
+    """The warnings and critical findings of one check."""
+    return [each for each in _checked(facts, check) if each.level in LEVELS[2:]]
+
+
+def _checked(facts: Facts, check: str) -> list[Finding]:
+    return [
+        Finding(check=check, level=level, text=text, advice=advice)
+        for level, text, advice in _RULES[check](facts)
+    ]
 
 
 def _names(names: Sequence[str]) -> str:
@@ -401,6 +413,17 @@ def _drivers(facts: Facts) -> _Found:
         )
 
 
+def _notifiers(facts: Facts) -> _Found:
+    if facts.notifiers:
+        yield "ok", f"alerts are sent to {_names(list(facts.notifiers))}", ""
+    elif facts.notifiers is not None:
+        yield "note", "nobody is notified of failures", "`encamp help alerts` shows how to add a notifier."
+    for name, problem in (facts.notifiers or {}).items():
+        if problem:
+            advice = f"Check its URL and its receiver, then run `encamp notifier test {name}`."
+            yield "warning", f"notifier {name} is failing: {problem}", advice
+
+
 _MAY_DIFFER = ("server.retry_join_wan", "http.hosts", "http.networks", "http.origins", "tls.auto_ttl")
 _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Quorum": _quorum,
@@ -413,4 +436,5 @@ _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Settings": _settings,
     "Backups": _backups,
     "Drivers": _drivers,
+    "Notifiers": _notifiers,
 }

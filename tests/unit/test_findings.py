@@ -4,7 +4,7 @@ import pytest
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.node_list import NodeStub
-from daemon.cli.cluster.findings import Examined, Facts, findings
+from daemon.findings import Examined, Facts, findings
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.node import DriverInfo
 from daemon.model.server import ServerHealth
@@ -58,6 +58,7 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
         ({"node": {"drivers": {}}}, "Drivers", "no driver"),
         ({"node": {"drivers": {"docker": DriverInfo(detected=True)}}}, "Drivers", "unhealthy"),
         ({"silent": {"n": "timed out"}}, "Nodes", "timed out"),
+        ({"notifiers": {"ops": "refused", "mail": ""}}, "Notifiers", "ops is failing"),
         ({"ahead_s": 90}, "Clocks", "behind a"),
         ({"agent": {"unreachable": {"a:4650": "refused"}}}, "Ports", "a:4650"),
         ({"agent": {"disk_free_bytes": 1 << 30}}, "Disks", "free"),

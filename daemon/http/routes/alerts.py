@@ -1,0 +1,13 @@
+"""The routes of silences and notifiers."""
+
+from __future__ import annotations
+
+from daemon.api import alerts as api
+from daemon.http.route import serve
+
+serve(api.ALERT_SILENCE, summary="Mute alerts for a time, or end a silence.", answer=None)
+serve(api.NOTIFIER_LIST, summary="The notifiers, without their secrets.", answer="notifiers")
+serve(api.NOTIFIER_GET, summary="One notifier, without its secrets.", answer="notifier")
+serve(api.NOTIFIER_PUT, summary="Create or replace a notifier.", body="notifier", answer=None)
+serve(api.NOTIFIER_DELETE, summary="Delete a notifier.", answer=None)
+serve(api.NOTIFIER_TEST, summary="Send a test message.", answer=None)

@@ -1,0 +1,80 @@
+// The current alerts, their silences, and the notifiers.
+
+import { optional, path, put } from "./api.js";
+import { action } from "./dialog.js";
+import { h } from "./dom.js";
+import { number, plural, sentence } from "./format.js";
+import { to } from "./page.js";
+import { ago, badge, card, field, heading, link, mono, muted, table, tags } from "./widgets.js";
+
+const SHOWN_MAX = 500;
+const HOUR_NS = 3600e9;
+
+const silence = (page, text, pattern) => action(page, text, "Alert.Silence", {
+  title: "Silence alerts",
+  verb: "Silence",
+  body: [
+    field("Pattern", h("input", { name: "pattern", value: pattern, required: true }), "The id of an alert, or its beginning up to a slash. * matches any text."),
+    field("Hours", h("input", { name: "hours", type: "number", value: 1, min: 0.01, step: "any", required: true })),
+    field("Comment", h("input", { name: "comment" })),
+  ],
+  work: async (form) => {
+    await put("alerts/silence", {}, { Pattern: form.pattern, Duration: Math.round(form.hours * HOUR_NS), Comment: form.comment });
+    return `Silenced ${form.pattern}.`;
+  },
+});
+
+function summary(alert) {
+  const url = alert.JobID ? to.job(alert.JobID, alert.Namespace) : alert.NodeID && to.node(alert.NodeID);
+  return [url ? link(url, alert.Summary) : alert.Summary, alert.Details?.map((line) => h("div", muted(line)))];
+}
+
+const alertTable = (page, rows) => table([
+  { title: "Status", cell: (each) => (each.SilencedUntil ? badge("silenced") : each.Critical ? badge("failed", "critical") : badge("warning")) },
+  { title: "Summary", class: "text", cell: summary },
+  { title: "ID", class: "wide", cell: (each) => mono(each.ID) },
+  { title: "Since", class: "wide", cell: (each) => (each.Since ? ago(each.Since) : "") },
+  { title: "Action", cell: (each) => !each.SilencedUntil && silence(page, "Silence", each.ID) },
+], rows, "There are no alerts.");
+
+const silenceTable = (page, rows) => table([
+  { title: "Pattern", cell: (each) => mono(each.Pattern) },
+  { title: "Ends", cell: (each) => ago(each.Until) },
+  { title: "By", class: "wide", cell: (each) => each.Author },
+  { title: "Comment", class: "wide text", cell: (each) => each.Comment },
+  { title: "Action", cell: ({ Pattern }) => action(page, "End", "Alert.Silence", {
+    title: `End the silence of ${Pattern}?`,
+    work: () => put("alerts/silence", {}, { Pattern }).then(() => "The silence has ended."),
+  }) },
+], rows);
+
+const notifierTable = (page, rows) => table([
+  { title: "Name", cell: (each) => each.Name },
+  { title: "Status", class: "text", cell: (each) => (each.Problem ? [badge("failing"), " ", sentence(each.Problem)] : badge("healthy", "ok")) },
+  { title: "Events", class: "wide text", cell: (each) => tags(each.Events) },
+  { title: "Namespaces", class: "wide text", cell: (each) => tags(each.Namespaces?.length ? each.Namespaces : ["all"]) },
+  { title: "Queued", class: "wide", cell: (each) => number(each.Queued) },
+  { title: "Last message", class: "wide", cell: (each) => (each.Delivered ? ago(each.Delivered) : "never") },
+  { title: "Action", cell: ({ Name }) => action(page, "Test", "Notifier.Test", {
+    title: `Send a test message with ${Name}?`,
+    work: () => put(path`notifier/${Name}/test`).then(() => "The test message was delivered."),
+  }) },
+], rows, ["Nobody is notified of alerts. ", mono("encamp help alerts"), " shows how to add a notifier."]);
+
+export async function alerts(page) {
+  page.title = "Alerts";
+  let found, notifiers;
+  await page.askRights();
+  await page.watch([], "", async () => {
+    [found, notifiers] = await Promise.all([page.get("alerts", { namespace: "*", per_page: SHOWN_MAX }), optional(page.get("notifiers"))]);
+  });
+  return () => {
+    const rows = found.Alerts ?? [];
+    return [
+      heading("Alerts", { actions: silence(page, "New silence", "") }),
+      card((rows.length < SHOWN_MAX ? "" : "The first ") + plural(rows.length, "alert"), alertTable(page, rows)),
+      found.Silences?.length > 0 && card("Silences", silenceTable(page, found.Silences)),
+      notifiers && card("Notifiers", notifierTable(page, notifiers)),
+    ];
+  };
+}

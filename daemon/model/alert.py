@@ -1,0 +1,199 @@
+"""Alerts, their silences, and the notifiers that report them. Times are times of day, unless noted. Pure."""
+
+import re
+from fnmatch import fnmatchcase
+from typing import Literal
+from urllib.parse import unquote, urlsplit
+
+from daemon.model.acl import Sealed, check_name
+from daemon.model.base import NS_PER_S, Wire
+from daemon.model.errors import InvalidInput
+
+ALERTS_SINCE = 4
+#: in the order in which they are listed: likely causes come before their effects.
+KINDS = ("cluster", "node", "job", "deployment", "launch")
+NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
+#: an older event is not reported.
+EVENT_NS = 24 * 3600 * NS_PER_S
+#: the fields of a notifier that are stored encrypted, and what is shown instead.
+SECRET_FIELDS, REDACTED = ("url", "secret", "heartbeat_url"), "<redacted>"
+
+Status = Literal["firing", "event", "resolved"]
+
+
+class Alert(Wire, frozen=True, kw_only=True):
+    """A condition, an event, or both: a failed launch is an event, and a condition until the next success."""
+
+    #: a path that begins with the kind, such as `job/default/web`.
+    id: str
+    summary: str
+    status: Status = "firing"
+    critical: bool = False
+    namespace: str = ""
+    job_id: str = ""
+    launch_id: str = ""
+    node_id: str = ""
+    #: when the condition began; 0: not known.
+    since_ns: int = 0
+    #: when the latest event happened; 0: it is only a condition.
+    event_ns: int = 0
+    details: tuple[str, ...] = ()
+    #: only in lists.
+    silenced_until_ns: int = 0
+
+    @property
+    def kind(self) -> str:
+        return self.id.partition("/")[0]
+
+    @property
+    def order(self) -> str:
+        """The key by which alerts are sorted."""
+        return f"{KINDS.index(self.kind)}{self.id}"
+
+
+class Silence(Wire, frozen=True, kw_only=True):
+    """Mutes alerts. It is kept after its end, so that the events which it covered stay muted."""
+
+    pattern: str
+    until_ns: int
+    comment: str = ""
+    author: str = ""
+
+    def covers(self, id_: str) -> bool:
+        """Whether the pattern names this alert, or a path above it. Only `*` is a wildcard."""
+        return fnmatchcase(f"{id_}/", self.pattern.replace("[", "[[]").replace("?", "[?]") + "/*")
+
+
+class Notifier(Wire, frozen=True, kw_only=True):
+    """Where alerts are sent, and which."""
+
+    name: str
+    url: str = ""
+    #: signs the requests of a plain webhook.
+    secret: str = ""
+    heartbeat_url: str = ""
+    #: the path of a variable in the default namespace, whose items replace those three fields.
+    url_from: str = ""
+    events: tuple[str, ...] = KINDS
+    #: empty: all.
+    namespaces: tuple[str, ...] = ()
+    after_ns: int = 60 * NS_PER_S
+    #: the base of links; "": the leader's own address.
+    ui_url: str = ""
+    create_index: int = 0
+    modify_index: int = 0
+
+    def __repr__(self) -> str:
+        """Without the secrets."""
+        return f"Notifier({self.name})"
+
+    @property
+    def secrets(self) -> dict[str, str]:
+        """Those that are set."""
+        return {name: value for name in SECRET_FIELDS if (value := getattr(self, name))}
+
+    def wants(self, alert: Alert) -> bool:
+        """Its own failure is left to the other notifiers."""
+        is_in_scope = not (self.namespaces and alert.namespace) or alert.namespace in self.namespaces
+        return is_in_scope and alert.kind in self.events and alert.id != f"cluster/notifier/{self.name}"
+
+
+class NotifierStatus(Notifier, frozen=True, kw_only=True):
+    """A notifier without its secrets, and how its deliveries go."""
+
+    queued: int = 0
+    dropped: int = 0
+    delivered_ns: int = 0
+    problem: str = ""
+
+
+class Message(Wire, frozen=True, kw_only=True):
+    """One notification. `counts` is by status, and includes the alerts for which it has no room."""
+
+    id: str
+    time_ns: int
+    alerts: tuple[Alert, ...]
+    counts: dict[str, int]
+
+
+class StoredNotifier(Wire, frozen=True, kw_only=True):
+    """A notifier with its queue. The secrets of `spec` are redacted, and `secret` has them as JSON."""
+
+    name: str
+    spec: Notifier
+    secret: Sealed | None = None
+    create_time_ns: int = 0
+    #: the oldest first.
+    queue: tuple[Message, ...] = ()
+    #: messages that the full queue has lost since the last delivery.
+    dropped: int = 0
+    delivered_ns: int = 0
+    error: str = ""
+    heartbeat_error: str = ""
+    create_index: int = 0
+    modify_index: int = 0
+
+    @property
+    def problem(self) -> str:
+        return self.error or self.heartbeat_error
+
+
+class Reported(Wire, frozen=True, kw_only=True):
+    """What a notifier has last said about an alert."""
+
+    notifier: str
+    alert: Alert
+    #: in the cluster's time.
+    time_ns: int
+    #: how often the condition has returned soon after its end.
+    relapses: int = 0
+
+
+def is_webhook(url: str) -> bool:
+    """All other URLs are for Apprise."""
+    return url.lower().startswith(("http://", "https://"))
+
+
+def check_notifier(spec: Notifier) -> None:
+    """Raises: InvalidInput, which never quotes a secret."""
+    check_name("notifier", spec.name)
+    if not spec.events or not set(spec.events) <= set(KINDS):
+        raise InvalidInput(f"events must be one or more of: {', '.join(KINDS)}")
+    if not 0 <= spec.after_ns <= EVENT_NS:
+        raise InvalidInput("after must be between 0s and 24h")
+    if spec.ui_url:
+        _check_http("ui_url", spec.ui_url)
+    if not spec.url_from:
+        check_secrets(spec.secrets)
+    elif spec.secrets:
+        raise InvalidInput(f"with url_from, move {' and '.join(spec.secrets)} into that variable")
+
+
+def check_secrets(items: dict[str, str], *, of_variable: bool = False) -> None:
+    """Raises: InvalidInput, which never quotes a secret."""
+    url = items.get("url", "")
+    for name, value in items.items():
+        if name not in SECRET_FIELDS:
+            raise InvalidInput(f"{name[:64]!r} is not one of: {', '.join(SECRET_FIELDS)}")
+        if value == REDACTED or len(value) > 4096 or not value.isprintable():
+            raise InvalidInput(f"{name} must be its real value, on one line of at most 4096 characters")
+    if not re.match(r"\w+://", url):
+        raise InvalidInput('url must be set to a webhook ("https://...") or an Apprise URL ("mailtos://...")')
+    if is_webhook(url):
+        _check_http("url", url)
+    elif "secret" in items:
+        raise InvalidInput("secret signs only plain webhooks (http and https); remove it")
+    elif of_variable and re.search(r"(?i)[?&;]\W*(template|pgp\w+|\w*file)\W*=", unquote(url)):
+        # writing a variable takes no management token
+        raise InvalidInput("url must not name a file on the server; set such a URL in the notifier itself")
+    if "heartbeat_url" in items:
+        _check_http("heartbeat_url", items["heartbeat_url"])
+
+
+def _check_http(name: str, url: str) -> None:
+    try:
+        has_address = urlsplit(url).hostname and urlsplit(url).port != 0
+    except ValueError:
+        has_address = False
+    if not (has_address and is_webhook(url) and re.fullmatch("[!-~]{1,4096}", url)):
+        raise InvalidInput(f"{name} must be an http or https URL, with special characters percent-encoded")

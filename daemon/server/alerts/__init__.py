@@ -1,0 +1,1 @@
+"""Alerts: what is wrong in the cluster, and the notifications about it."""

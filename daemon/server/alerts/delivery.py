@@ -1,0 +1,153 @@
+"""The controller that delivers queued messages, and calls heartbeat URLs.
+
+Theory: each notifier has its own tasks, so a receiver that hangs does not delay the others. A message leaves the queue
+only after its delivery. A failure is written to the log when it begins, and not for each retry.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
+from daemon.model.alert import Message, StoredNotifier, check_secrets
+from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.scopes import DEFAULT
+from daemon.server.alerts.messages import payload
+from daemon.server.alerts.sender import Send
+from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.changes import Changes
+from daemon.state.commands import NotifierAttempt
+
+log = logging.getLogger("encamp.alerts")
+
+HEARTBEAT_S = 60.0
+RETRY_S, RETRY_MAX_S = 5.0, 120.0
+_PROCESSES_MAX = 8
+
+
+class Deliveries(Controller):
+    """Idle without notifiers."""
+
+    def __init__(
+        self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
+    ) -> None:
+        super().__init__(context)
+        self._encrypter = encrypter
+        self._send = send
+        self._ui_url = ui_url
+        self._slots = asyncio.Semaphore(_PROCESSES_MAX)
+        self._changed = Signal()
+        #: by name and modify index: a notifier that is applied again retries at once.
+        self._scopes: dict[tuple[str, int], Scope] = {}
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for notifiers and their queues."""
+        if changes.keys_of("notifiers"):
+            self.wake()
+
+    async def run(self) -> None:
+        """Also end the tasks of the notifiers."""
+        try:
+            await super().run()
+        finally:
+            await asyncio.gather(*(each.close() for each in self._scopes.values()))
+
+    async def reconcile(self) -> None:
+        """Start and end the tasks of the notifiers."""
+        wanted = {(each.name, each.modify_index) for each in self._context.state.table("notifiers").values()}
+        for key in sorted(self._scopes.keys() - wanted):
+            await self._scopes.pop(key).close()
+        for name, index in sorted(wanted - self._scopes.keys()):
+            scope = self._scopes[name, index] = Scope(f"notifier {name}")
+            scope.keep("notifications", partial(self._empty_queue, name))
+            scope.keep("notifier heartbeats", partial(self._keep_beating, name))
+        self._changed.notify()
+
+    async def _empty_queue(self, name: str) -> None:
+        retry_s = RETRY_S
+        while row := self._context.state.table("notifiers").get(name):
+            if not row.queue:
+                await self._changed.wait_past(self._changed.value)
+                continue
+            error, id_ = await self.deliver(row, row.queue[0]), row.queue[0].id
+            if not error:
+                await self._record(name, id_, "")
+                retry_s = RETRY_S
+                continue
+            if error != row.error:
+                await self._record(name, id_, error)
+            await asyncio.sleep(retry_s)
+            retry_s = min(RETRY_MAX_S, 2 * retry_s)
+
+    async def _keep_beating(self, name: str) -> None:
+        mono_s = self._context.clock.mono_s
+        while row := self._context.state.table("notifiers").get(name):
+            next_s = mono_s() + HEARTBEAT_S
+            if (error := await self.beat(row)) != row.heartbeat_error:
+                await self._record(name, "", error)
+            await asyncio.sleep(next_s - mono_s())
+
+    async def _record(self, name: str, message_id: str, error: str) -> None:
+        """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""
+        if error:
+            log.warning("notifier %s is failing, and will retry: %s", name, error)
+        while True:
+            now_ns = self._context.clock.now_ns()
+            try:
+                await self._context.propose(
+                    NotifierAttempt(time_ns=now_ns, name=name, message_id=message_id, error=error)
+                )
+                return
+            except EncampError as refusal:
+                log.debug("cannot record an attempt of notifier %s: %s", name, refusal)
+                await asyncio.sleep(RETRY_S)
+
+    async def deliver(self, row: StoredNotifier, message: Message) -> str:
+        """Send one message. Returns why that has failed, or ""."""
+        try:
+            secrets = self.secrets(row)
+        except EncampError as error:
+            return error.message
+        body = payload(message, row, self._context.region, self._ui_url())
+        return await self.send(url=secrets["url"], secret=secrets.get("secret", ""), payload=body)
+
+    async def beat(self, row: StoredNotifier) -> str:
+        """Call the heartbeat URL, if there is one. This also notices a missing variable before a message needs it."""
+        try:
+            url = self.secrets(row).get("heartbeat_url")
+        except EncampError as error:
+            return error.message
+        return f"heartbeat_url: {problem}" if url and (problem := await self.send(url=url)) else ""
+
+    async def send(self, **order: object) -> str:
+        """Run a helper process."""
+        async with self._slots:
+            return await self._send(order)
+
+    def secrets(self, row: StoredNotifier) -> dict[str, str]:
+        """Raises: InvalidInput, Unavailable."""
+        if row.secret is None:
+            return self.variable(row.spec.url_from)
+        return dict(json.loads(self._encrypter.open_secret("notifiers", row.name, row.secret)))
+
+    def variable(self, path: str) -> dict[str, str]:
+        """The secrets that `url_from` names. Raises: InvalidInput, Unavailable."""
+        if (sealed := self._context.state.variables.get(DEFAULT, path.strip("/"))) is None:
+            # not quoted: it may be a URL by mistake
+            raise InvalidInput(
+                "the variable that url_from names does not exist; create it in the default namespace with "
+                "`encamp var put PATH url=...`"
+            )
+        items = {name: value.strip() for name, value in self._encrypter.open(sealed).items.items()}
+        try:
+            check_secrets(items, of_variable=True)
+        except InvalidInput as error:
+            raise InvalidInput(f"the variable {path!r}: {error.message}") from None
+        return items

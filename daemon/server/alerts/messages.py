@@ -1,0 +1,96 @@
+"""The content of a notification. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from datetime import UTC
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+from msgspec.structs import replace
+
+from daemon.model.addresses import host_port
+from daemon.model.alert import Alert, Message, StoredNotifier
+from daemon.model.wording import iso, many
+from daemon.server.why.job import why
+from daemon.state.state import State
+
+#: alerts of one kind and status that a message lists, and jobs that it explains.
+_LISTED, _EXPLAINED = 20, 5
+_LINES, _LINE_LENGTH = 6, 400
+
+
+def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:
+    """One message of bounded size, however many alerts there are."""
+    listed = []
+    explained: set[tuple[str, str]] = set()
+    seen: Counter[tuple[str, str]] = Counter()
+    for alert in sorted(alerts, key=lambda each: each.status == "resolved"):
+        seen[alert.kind, alert.status] += 1
+        if seen[alert.kind, alert.status] > _LISTED:
+            continue
+        lines, job = alert.details, state.job(alert.namespace, alert.launch_id or alert.job_id)
+        if alert.status == "resolved":
+            lines = _unrepaired(state, alert)
+        elif job is not None and not lines and job.key not in explained and len(explained) < _EXPLAINED:
+            explained.add(job.key)
+            answer = why(state, job, now_ns, quotes=False)
+            lines = (answer.headline, *(line for group in answer.groups for line in group.lines))
+        listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines[:_LINES])))
+    counts = Counter(str(each.status) for each in alerts)
+    return Message(id=id_, time_ns=day_ns, alerts=tuple(listed), counts=dict(sorted(counts.items())))
+
+
+def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
+    """Says so if a condition has ended without a recovery."""
+    job = state.job(alert.namespace, alert.job_id)
+    if (alert.job_id and job is None) or (alert.node_id and state.node(alert.node_id) is None):
+        return ("It was removed from the cluster.",)
+    return ("The job was stopped.",) if job is not None and job.stop else ()
+
+
+def own_ui_url(served_at: str, rpc_address: str, name: str) -> str:
+    """The URL of a server's web UI. If it listens on all addresses, the advertised one is used."""
+    url = urlsplit(served_at)
+    if url.hostname not in ("0.0.0.0", "::"):
+        return served_at
+    return f"{url.scheme}://{host_port(urlsplit(f'//{rpc_address}').hostname or name, url.port or 0)}"
+
+
+def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str) -> dict[str, Any]:
+    """The JSON of a webhook. Other services get its `title` and `text`."""
+    base = (notifier.spec.ui_url or ui_url).rstrip("/").removesuffix("/ui")
+    total, lines = sum(message.counts.values()), []
+    for each in message.alerts:
+        lines += [_headline(each), *(f"  {line}" for line in (*each.details, _link(base, each)) if line)]
+    if total > len(message.alerts):
+        lines.append(f"... and {total - len(message.alerts)} more. `encamp alerts` lists the current alerts.")
+    if notifier.dropped:
+        lines.append(f"{many(notifier.dropped, 'earlier message')} could not be delivered.")
+    lines.append(f"Region {region}, {iso(message.time_ns, UTC)}")
+    title = f"[encamp] {_headline(message.alerts[0])[:150]}" + (
+        f" (and {total - 1} more)" if total > 1 else ""
+    )
+    alerts = [
+        {"id": each.id, "kind": each.kind, "status": each.status, "summary": each.summary, "details": each.details,
+         "severity": "critical" if each.critical else "warning", "namespace": each.namespace, "job": each.job_id,
+         "node": each.node_id, "since": iso(each.event_ns or each.since_ns, UTC), "url": _link(base, each)}
+        for each in message.alerts
+    ]  # fmt: skip
+    return {
+        "id": message.id, "time": iso(message.time_ns, UTC), "notifier": notifier.name, "region": region,
+        "title": title, "text": "\n".join(lines), "counts": message.counts, "dropped": notifier.dropped,
+        "alerts": alerts,
+    }  # fmt: skip
+
+
+def _headline(alert: Alert) -> str:
+    return ("Resolved: " if alert.status == "resolved" else "") + " ".join(alert.summary.split())
+
+
+def _link(base: str, alert: Alert) -> str:
+    page = f"clients/{alert.node_id}" if alert.node_id else "alerts"
+    if alert.job_id:
+        page = f"jobs/{quote(alert.job_id, safe='')}@{alert.namespace}"
+    return base and f"{base}/ui/{page}"

@@ -1,0 +1,154 @@
+"""Decides what a notifier has to report, and when. Pure.
+
+Theory: the state records what each notifier has last said about each alert. The difference from the current alerts is
+the next message, so a new leader continues where the old one stopped. Only timers are in memory: an election restarts
+them, which can delay a message but not lose it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from daemon.model.alert import EVENT_NS, Alert, Reported, Silence, StoredNotifier
+from daemon.model.base import NS_PER_S
+
+#: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to MEMORY_NS.
+CLEAR_NS = 15 * NS_PER_S
+MEMORY_NS = 3600 * NS_PER_S
+#: the least time between two reports of events with the same id.
+REPEAT_NS = 1800 * NS_PER_S
+#: a message is sent when nothing was added for QUIET_NS, or after GATHER_NS, but not within GAP_NS of the last one.
+QUIET_NS, GATHER_NS, GAP_NS = 5 * NS_PER_S, 60 * NS_PER_S, 30 * NS_PER_S
+#: limits the size of a log entry.
+CHANGES_MAX = 2000
+
+
+def silenced_until(silences: Iterable[Silence], id_: str) -> int:
+    """The end of the longest silence of this alert, which may be past; 0: it has none."""
+    return max((each.until_ns for each in silences if each.covers(id_)), default=0)
+
+
+@dataclass(slots=True)
+class Span:
+    """When this leader has first and last seen a condition, in the cluster's time."""
+
+    alert: Alert
+    first_ns: int
+    last_ns: int
+
+
+class Tracker:
+    """The current alerts, and how long each has lasted."""
+
+    def __init__(self) -> None:
+        self.alerts: dict[str, Alert] = {}
+        self.spans: dict[str, Span] = {}
+        self.now_ns = self.day_ns = 0
+
+    def update(
+        self,
+        found: Iterable[Alert],
+        reported: Iterable[Reported],
+        is_undecided: Callable[[Alert], bool],
+        now_ns: int,
+        day_ns: int,
+    ) -> None:
+        """`is_undecided`: whether the absence of an alert says nothing about its end."""
+        # the state may forget an event before it is due
+        events = (replace(each, status="event") for each in self.alerts.values() if each.event_ns)
+        self.alerts = {
+            each.id: each
+            for each in (*events, *found)
+            if each.status == "firing" or each.event_ns > day_ns - EVENT_NS
+        }
+        open_ = {each.alert.id: each.alert for each in reported if each.alert.status == "firing"}
+        for id_, alert in (self.alerts | open_).items():
+            if alert.status == "firing" and id_ not in self.spans:
+                self.spans[id_] = Span(replace(alert, since_ns=alert.since_ns or day_ns), now_ns, now_ns)
+        for id_, span in list(self.spans.items()):
+            if id_ in self.alerts and self.alerts[id_].status == "firing":
+                self.alerts[id_] = replace(self.alerts[id_], since_ns=span.alert.since_ns)
+                span.last_ns = now_ns
+            elif is_undecided(span.alert):
+                span.last_ns = now_ns
+            elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
+                del self.spans[id_]
+        self.now_ns, self.day_ns = now_ns, day_ns
+
+    def news(
+        self, notifier: StoredNotifier, said: Mapping[str, Reported], silences: Sequence[Silence]
+    ) -> tuple[list[Reported], bool]:
+        """What the notifier has not said yet, and whether more conditions are about to be due."""
+        due, is_more_coming = {}, False
+        for id_, alert in self.alerts.items():
+            old = said.get(id_)
+            wait_ns = self._wait_ns(notifier, alert, old) if notifier.spec.wants(alert) else None
+            at_ns = self.day_ns if alert.status == "firing" else alert.event_ns
+            if wait_ns is None or wait_ns > GAP_NS or silenced_until(silences, id_) > at_ns:
+                continue
+            if wait_ns > 0:
+                is_more_coming = True
+                continue
+            relapses = old.relapses + (old.alert.status != "firing") if old else 0
+            due[id_] = Reported(
+                notifier=notifier.name, alert=alert, time_ns=self.now_ns, relapses=min(relapses, 4)
+            )
+        for id_, old in said.items():
+            if old.alert.status == "firing" and notifier.spec.wants(old.alert):
+                absent_ns = self.now_ns - self.spans[id_].last_ns
+                if absent_ns >= min(MEMORY_NS, CLEAR_NS * 4**old.relapses):
+                    due[id_] = replace(old, alert=replace(old.alert, status="resolved"), time_ns=self.now_ns)
+        return sorted(due.values(), key=lambda each: each.alert.order)[:CHANGES_MAX], is_more_coming
+
+    def _wait_ns(self, notifier: StoredNotifier, alert: Alert, old: Reported | None) -> int | None:
+        """How long until the alert is due; None: there is nothing to say now."""
+        may_repeat = old is None or self.now_ns - old.time_ns >= REPEAT_NS
+        is_new = alert.event_ns > notifier.create_time_ns and not (
+            old and old.alert.event_ns == alert.event_ns
+        )
+        if old is not None and old.alert.status == "firing":
+            is_worse = alert.critical and not old.alert.critical
+            return 0 if may_repeat and alert.status == "firing" and (is_new or is_worse) else None
+        if alert.status == "firing":
+            return 0 if is_new else self.spans[alert.id].first_ns + notifier.spec.after_ns - self.now_ns
+        return 0 if is_new and may_repeat else None
+
+    def obsolete(self, notifier: StoredNotifier, said: Mapping[str, Reported]) -> list[str]:
+        """The ids of the records that no decision needs any more."""
+        return sorted(
+            id_
+            for id_, old in said.items()
+            if not notifier.spec.wants(old.alert)
+            or (
+                old.alert.status != "firing"
+                and id_ not in self.alerts
+                and self.now_ns - old.time_ns > MEMORY_NS
+            )
+        )[:CHANGES_MAX]
+
+
+@dataclass
+class Grouping:
+    """Holds back the news of one notifier while more keeps arriving."""
+
+    ids: set[str] = field(default_factory=set)
+    first_ns: int = 0
+    grown_ns: int = 0
+    seen_ns: int = 0
+    sent_ns: int = 0
+
+    def is_complete(self, ids: set[str], is_more_coming: bool, now_ns: int) -> bool:
+        """Whether to send the news with these ids now."""
+        if not ids:
+            return False
+        # a short gap does not restart the wait, or a fast crash loop would never be reported
+        if now_ns - self.seen_ns > GAP_NS or not self.ids:
+            self.ids, self.first_ns = set(), now_ns
+        if is_more_coming or not ids <= self.ids:
+            self.grown_ns = now_ns
+        self.ids, self.seen_ns = self.ids | ids, now_ns
+        is_over = now_ns - self.grown_ns >= QUIET_NS or now_ns - self.first_ns >= GATHER_NS
+        return is_over and now_ns - self.sent_ns >= GAP_NS

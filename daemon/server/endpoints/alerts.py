@@ -1,0 +1,156 @@
+"""Endpoints of alerts, silences and notifiers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.acl import as_kind
+from daemon.model.alert import (
+    KINDS,
+    REDACTED,
+    SECRET_FIELDS,
+    Alert,
+    Message,
+    NotifierStatus,
+    Silence,
+    StoredNotifier,
+    check_notifier,
+    is_webhook,
+)
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.alerts.rules import silenced_until
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.context import ServerContext
+from daemon.server.endpoints.resource import ResourceEndpoints
+from daemon.server.leader import Leader
+from daemon.server.queries import check_namespace, listed, page
+from daemon.state.commands import NotifierPut, SilencePut
+
+_SILENCE_MAX_NS = 366 * 24 * 3600 * NS_PER_S
+
+
+class AlertEndpoints(ResourceEndpoints):
+    """No response contains a secret of a notifier."""
+
+    resource = api.NOTIFIERS
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader], tokens: TokenStore) -> None:
+        super().__init__(context)
+        self._leader = leader
+        self._tokens = tokens
+
+    @handles(api.ALERT_LIST)
+    async def alerts(self, request: api.Query, call: Call) -> api.AlertListResponse:
+        """The conditions of the objects that the caller may read."""
+        check_namespace(self._context.state, request, call)
+        is_listed, has = listed(request, call), call.rights.has
+
+        def may_see(alert: Alert) -> bool:
+            if not alert.namespace:
+                return has("node:read" if alert.kind == "node" else "operator:read")
+            return is_listed(alert.namespace) and (
+                bool(alert.job_id) or has("host-volume-read", alert.namespace)
+            )
+
+        current = await self._leader().alerts.current()
+        found = (each for each in current if may_see(each) and each.id.startswith(request.prefix))
+        taken, token = page(sorted(found, key=lambda each: each.order), lambda each: each.order, request)
+        silences = self._silences()
+        return api.AlertListResponse(
+            index=self._context.state.index,
+            next_token=token,
+            alerts=tuple(
+                replace(each, silenced_until_ns=silenced_until(silences, each.id)) for each in taken
+            ),
+            silences=silences if has("operator:read") else (),
+        )
+
+    def _silences(self) -> tuple[Silence, ...]:
+        rows = sorted(self._context.state.table("silences").values(), key=lambda each: each.pattern)
+        return tuple(each for each in rows if each.until_ns > self._context.clock.wall_ns())
+
+    @handles(api.ALERT_SILENCE)
+    async def silence(self, request: api.SilenceRequest, call: Call) -> api.Empty:
+        """Begin, change or end a silence."""
+        context, pattern = self._context, request.pattern.rstrip("/")
+        if pattern.partition("/")[0] not in (*KINDS, "*"):
+            raise InvalidInput(
+                f"a pattern begins with {', '.join(KINDS)} or *, as in job/default/web; `encamp alerts` shows the ids"
+            )
+        if max(len(pattern), len(request.comment)) > 512:
+            raise InvalidInput("the pattern and the comment may each have at most 512 characters")
+        if not 0 <= request.duration_ns <= _SILENCE_MAX_NS:
+            raise InvalidInput("the duration of a silence must be between 0s and 366d")
+        if not request.duration_ns and all(each.pattern != pattern for each in self._silences()):
+            raise NotFound(f"no silence has the pattern {pattern!r}; `encamp alerts` lists them")
+        until_ns = context.clock.wall_ns() + request.duration_ns
+        row = Silence(pattern=pattern, until_ns=until_ns, comment=request.comment, author=context.who(call))
+        return api.Empty(
+            index=(await context.propose(SilencePut(time_ns=context.clock.now_ns(), silence=row))).index
+        )
+
+    def visible(self, request: Any, call: Call) -> Iterable[StoredNotifier]:
+        """All notifiers."""
+        return self._table.values()
+
+    def shown(self, row: StoredNotifier) -> NotifierStatus:
+        """With the state of its queue."""
+        names = ("dropped", "delivered_ns", "problem", "create_index", "modify_index")
+        return as_kind(
+            NotifierStatus, row.spec, queued=len(row.queue), **{each: getattr(row, each) for each in names}
+        )
+
+    async def put(self, request: api.NotifierPutRequest, call: Call) -> api.Empty:
+        """Check a notifier without sending anything, and store it."""
+        context, spec, deliveries = self._context, request.notifier, self._leader().deliveries
+        check_notifier(spec)
+        for name in spec.namespaces:
+            if context.state.scopes.namespace(name) is None:
+                raise InvalidInput(
+                    f"there is no namespace {name[:140]!r}; leave out `namespaces` to select all"
+                )
+        url = spec.url or deliveries.variable(spec.url_from)["url"]
+        if not is_webhook(url) and (problem := await deliveries.send(url=url)):
+            raise InvalidInput(f"notifier {spec.name!r}: {problem}")
+        secret = None
+        if spec.secrets:
+            await self._tokens.need_key()
+            secret = self._tokens.encrypter.seal_secret("notifiers", spec.name, json.dumps(spec.secrets))
+        spec = replace(spec, **dict.fromkeys(spec.secrets, REDACTED))
+        command = NotifierPut(time_ns=context.clock.now_ns(), spec=spec, secret=secret)
+        return api.Empty(index=(await context.propose(command)).index)
+
+    @handles(api.NOTIFIER_COMPARE)
+    async def compare(self, request: api.NotifierCompareRequest, call: Call) -> api.NotifierCompareResponse:
+        """For the plan of `encamp apply`."""
+        row, new = self.find(request.notifier.name, call), request.notifier.secrets
+        old = self._leader().deliveries.secrets(row) if row.secret else {}
+        return api.NotifierCompareResponse(
+            changed=tuple(each for each in SECRET_FIELDS if old.get(each) != new.get(each))
+        )
+
+    @handles(api.NOTIFIER_TEST)
+    async def test(self, request: api.NameWrite, call: Call) -> api.Empty:
+        """Send a message past the queue, and a heartbeat."""
+        row, deliveries, day_ns = (
+            self.find(request.name, call),
+            self._leader().deliveries,
+            self._context.clock.wall_ns(),
+        )
+        alert = Alert(
+            id="cluster/test", summary=f"a test of notifier {row.name}", status="event", event_ns=day_ns
+        )
+        message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
+        for problem in filter(
+            None, await asyncio.gather(deliveries.deliver(row, message), deliveries.beat(row))
+        ):
+            raise Conflict(f"the test of notifier {row.name!r} failed: {problem}")
+        return api.Empty(index=self._context.state.index)
