@@ -21,6 +21,8 @@ while [ $# -gt 0 ]; do
 done
 [ "$action" ] || fail "no command was given. $usage"
 case $prefix in [!/]* | *[!A-Za-z0-9/._-]*) fail "-prefix must be an absolute path of letters, digits and . _ -" ;; esac
+[ ${#prefix} -le 160 ] || fail "-prefix may have at most 160 characters"
+[ -f "$0" ] || fail "this file cannot be piped into a shell; save it, and run it"
 for each in tar gzip flock sha256sum; do command -v $each >/dev/null || fail "$each is missing; install it"; done
 glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null | cut -d. -f2)
 [ "$(uname -m)" = @MACHINE@ ] && [ "${glibc:-0}" -ge @GLIBC@ ] ||

@@ -138,6 +138,7 @@ def install(
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(each.text)
+        path.chmod(0o644)
         console.line(f"{path} is written")
     if role == "server":
         # an earlier role may have had them

@@ -33,17 +33,36 @@ def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
     for name, package in installed(old).items():
         if name in bundled:
             continue
-        if name in present:
+        if name in present and _installed_ns(present[name]) >= _installed_ns(package):
             # from an earlier run, or installed by the operator because the old one does not work here
             yield f"Kept {name} {present[name].version}, which {new} already has"
             continue
         files = [str(each) for each in package.files or () if "__pycache__" not in each.parts]
         if files and is_portable(files, sys.implementation.cache_tag):
+            if name in present:
+                _remove(present[name], new)
             _copy(package, files, old, new)
             yield f"Carried over {name} {package.version}"
         else:
             why = "it is compiled for another Python" if files else "it has no list of its files"
             yield f"Did not carry over {name} {package.version}: {why}"
+
+
+def _installed_ns(package: Distribution) -> int:
+    """When the operator has installed it; copies keep that time."""
+    paths = (each.locate() for each in package.files or () if each.match("*.dist-info/METADATA"))
+    return max((os.stat(str(each)).st_mtime_ns for each in paths), default=0)
+
+
+def _remove(package: Distribution, home: Path) -> None:
+    paths = [Path(os.path.normpath(str(each.locate()))) for each in package.files or ()]
+    for path in paths:
+        if path.is_relative_to(home) and path.parent.suffix != ".dist-info":
+            path.unlink(missing_ok=True)
+    for info in {
+        each.parent for each in paths if each.match("*.dist-info/METADATA") and each.is_relative_to(home)
+    }:
+        shutil.rmtree(info)
 
 
 def _copy(package: Distribution, files: list[str], old: Path, new: Path) -> None:
@@ -58,6 +77,7 @@ def _copy(package: Distribution, files: list[str], old: Path, new: Path) -> None
         if target.parent == new / "bin":
             own = re.escape(bytes(old)) + rb"/bin/python\S*"
             partial.write_bytes(re.sub(rb"\A#!" + own, b"#!%b/bin/python" % bytes(new), partial.read_bytes()))
+        shutil.copystat(source, partial)
         # a server runs as its own user, whatever umask pip had
         partial.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)
         partial.replace(target)

@@ -53,7 +53,7 @@ class Service:
 
     def journal(self) -> str:
         """The agent's last messages."""
-        return run("journalctl", "--unit=encamp.service", "--lines=20", "--output=cat", check=False).stdout
+        return run("journalctl", "--identifier=encamp", "--lines=20", "--output=cat", check=False).stdout
 
 
 def _write(units: dict[Path, str]) -> None:

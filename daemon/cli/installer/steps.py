@@ -61,14 +61,14 @@ class Installer:
         if (wanted := packages.plugins(old.home)) and (broken := wanted - _usable_plugins(new)):
             raise Conflict(
                 f"the new version cannot load these plugins: {', '.join(sorted(broken))}; {unchanged}. Install them "
-                f"with `{new.home}/bin/python -m pip install --upgrade`, check them with `{new.command} plugin "
+                f"with `{new.home}/bin/python -m pip install --upgrade PACKAGE`, check them with `{new.command} plugin "
                 "doctor`, and run this command again. -force upgrades without them"
             )
-        # the unit may add options, so that the directory alone is valid for neither version
-        if self._owns_service() and (errors := _configuration_errors(new)) and not _configuration_errors(old):
+        # also if the old version rejects it: its agent may have started before the mistake was made
+        if self._owns_service() and (errors := _configuration_errors(new)):
             raise Conflict(
-                f"the new version rejects {_CONFIGURATION}; {unchanged}. Correct this, and run the command again:\n"
-                f"{errors}"
+                f"the new version rejects {_CONFIGURATION}; {unchanged}. Correct this, and run the command again; "
+                f"if the unit's options complete the configuration, add -force:\n{errors}"
             )
 
     def _owns_service(self) -> bool:
@@ -103,7 +103,7 @@ class Installer:
             self._start(new)
 
     def _start(self, new: Installed) -> None:
-        version = new.release.version
+        version = new.name
         echo(f"Waiting for the agent to run {version}; its tasks keep running")
         match self.service.start(new.home, self.wait_s):
             case Outcome.UP:
@@ -128,7 +128,7 @@ class Installer:
         old = self.versions.fallback()
         if old is None or old.home == new.home:
             return "There is no upgrade to roll back"
-        version = old.release.version
+        version = old.name
         if risk := rollback_risk(old.release, new.release):
             return f"It was not rolled back to {version}, because {risk}; see `encamp help install`"
         self.versions.select(old, None)

@@ -37,6 +37,11 @@ class Installed(NamedTuple):
     release: Release
 
     @property
+    def name(self) -> str:
+        """The version, with the suffix that tells its builds apart."""
+        return self.home.name if self.release.build else self.release.version
+
+    @property
     def command(self) -> Path:
         return self.home / "bin/encamp"
 
@@ -105,6 +110,10 @@ class Versions:
                 raise Conflict(
                     f"{new.home} has no valid {_RELEASE}: move it away, and run this command again"
                 )
+            if not os.path.exists(python := new.command.read_text().split()[0].removeprefix("#!")):
+                raise Conflict(
+                    f"{new.home} was moved, and needs {python}: move it back, or delete it and install again"
+                )
             return new
         (unpacked / _INCOMPLETE).touch()
         (unpacked / _RELEASE).write_bytes(msgspec.json.encode(release))
@@ -134,6 +143,8 @@ class Versions:
     def confirm(self) -> None:
         """No later run may roll back from the current version."""
         self._unconfirmed.unlink(missing_ok=True)
+        if self._linked("previous") == self._linked("current"):
+            (self.prefix / "previous").unlink(missing_ok=True)
 
     def prune(self, unit_program: str) -> list[str]:
         """Remove the versions that no link, process or unit uses, and return their names."""

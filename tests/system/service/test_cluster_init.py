@@ -8,6 +8,7 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
     pytest.mark.timeout(400),
+    pytest.mark.xdist_group("service page"),
 ]
 INIT = ("cluster", "init", "-advertise", "127.0.0.2")
 

@@ -45,7 +45,9 @@ def test_a_second_installation_leaves_the_first_alone(file, tmp_path):
     assert install(file).returncode == 3
 
 
-@pytest.mark.parametrize("words", [("-prefix", "relative"), ("-prefix",), ("-wrong",)])
+@pytest.mark.parametrize(
+    "words", [("-prefix", "relative"), ("-prefix", "/dev/null" + "/a" * 80), ("-prefix",), ("-wrong",)]
+)
 def test_wrong_arguments(file, words):
     done = install(file, *words)
     assert done.returncode in (1, 2) and words[0] in done.stderr

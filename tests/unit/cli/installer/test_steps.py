@@ -181,3 +181,28 @@ def test_there_is_no_rollback_to_a_virtual_environment(tmp_path):
     (machine.prefix / "pyvenv.cfg").touch()
     machine.outcomes["2"] = Outcome.FAILED
     machine.fails("its data formats are unknown", "2")
+
+
+def test_a_configuration_that_both_versions_reject_leaves_the_agent_running(machine):
+    machine.install("2", fails="config validate", force=True)
+    machine.fails("rejects /etc/encamp", "3", fails="config validate")
+    assert machine.calls == ["2"]
+
+
+def test_a_retry_carries_over_a_package_that_was_upgraded_since_the_rollback(machine):
+    old, new = machine.prefix / "versions/1", machine.prefix / "versions/2"
+    add_package(old, "good", "first.py")
+    os.utime(old / SITE / "good-1.dist-info/METADATA", (1, 1))
+    machine.outcomes["2"] = Outcome.FAILED
+    machine.fails("Rolled back", "2")
+    assert not (machine.prefix / "previous").exists()
+    shutil.rmtree(old / SITE)
+    add_package(old, "good", "second.py")
+    machine.outcomes.clear()
+    machine.install("2")
+    assert sorted(os.listdir(new / SITE)) == ["good-1.dist-info", "second.py"]
+
+
+def test_a_moved_installation_is_refused(machine):
+    machine.prefix = machine.prefix.rename(machine.prefix.with_name("moved"))
+    machine.fails("was moved", "1")
