@@ -9,15 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from daemon.model.wording import iso as iso
 from daemon.model.wording import many as many
 from daemon.model.wording import size as size
 from daemon.model.wording import span as span
-
-if TYPE_CHECKING:
-    pass
 
 NONE = "<none>"
 _NS = 1_000_000_000
