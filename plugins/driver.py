@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
@@ -206,6 +207,7 @@ class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
     """Resource usage at one moment.
 
     cpu_total_ns: total CPU time used so far, ns.
+    cpu_throttled_ns: total time for which a CPU limit has held the task back.
     """
 
     timestamp_ns: int
@@ -215,6 +217,7 @@ class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
     memory_cache_bytes: int = 0
     memory_max_usage_bytes: int = 0
     pids: int = 0
+    cpu_throttled_ns: int = 0
 
 
 class DriverEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -338,6 +341,14 @@ class Driver(ABC):
     async def stats(self, task_id: str) -> TaskStats:
         """Current resource usage. Raises TaskNotFound."""
         raise DriverError(f"driver {self.name!r} does not report the resource usage of its tasks")
+
+    async def sample(self, task_ids: Sequence[str]) -> dict[str, TaskStats]:
+        """For the usage history: `stats` of the tasks that have any. Only built-in drivers can override it."""
+        found = {}
+        for task_id in task_ids:
+            with suppress(DriverError):
+                found[task_id] = await self.stats(task_id)
+        return found
 
     async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
         """Get an image before an update needs it. Raises: DriverError.

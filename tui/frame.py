@@ -119,11 +119,15 @@ def ways(keymap: Mapping[str, str], width: int, active: str) -> Text:
     return Text(no_wrap=True, overflow="ellipsis").join(parts)
 
 
-def tabs(titles: Sequence[str], active: int) -> Text:
-    """The tabs of a page."""
-    text = Text(no_wrap=True, overflow="ellipsis")
-    for at, title in enumerate(titles):
-        text.append(f" {title} ", "reverse bold blue" if at == active else "dim")
+def tabs(titles: Sequence[str], active: int, width: int) -> Text:
+    """The tabs of a page. If they do not fit, the longest titles are shortened, except the active one."""
+    for most in range(max(map(len, titles), default=0) + 2, 1, -1):
+        text = Text(no_wrap=True, overflow="ellipsis")
+        for at, title in enumerate(titles):
+            shown = title if at == active or len(title) <= most else f"{title[: most - 1]}…"
+            text.append(f" {shown} ", "reverse bold blue" if at == active else "dim")
+        if text.cell_len <= width:
+            break
     return text
 
 

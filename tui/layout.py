@@ -9,7 +9,7 @@ from typing import NamedTuple
 from rich.console import Console
 from rich.text import Text
 
-from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, Table, clean
+from daemon.cli.text import Block, Drawing, Pairs, Report, Section, Spans, Styled, Table, clean
 
 _GAP = 3
 #: pairs in a column, at least; fewer are easier to read one below the other.
@@ -34,6 +34,8 @@ class Entry(NamedTuple):
     text: Text
     key: str | None = None
     wraps: bool = True
+    #: its lines take the place of the text.
+    drawing: Drawing | None = None
 
 
 def entries(report: Iterable[Block]) -> Iterator[Entry]:
@@ -53,6 +55,8 @@ def entries(report: Iterable[Block]) -> Iterator[Entry]:
                 header.stylize("bold")
                 yield Entry(header, wraps=False)
                 yield from (Entry(_row(row, block.widths), wraps=False) for row in block.rows)
+            case Drawing():
+                yield Entry(Text(), drawing=block)
             case Section():
                 yield from entries(["", block.heading, *block.body])
 
@@ -85,7 +89,10 @@ def arranged(lines: Iterable[Entry], width: int) -> list[Text]:
             found += _pairs([(line.key or "", line.text) for line in run], width)
             continue
         for line in run:
-            found += wrapped(line.text, width) if line.wraps else [line.text]
+            if line.drawing is not None:
+                found += [_text(each.spans) for each in line.drawing.draw(width)]
+            else:
+                found += wrapped(line.text, width) if line.wraps else [line.text]
     return found
 
 

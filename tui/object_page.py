@@ -71,6 +71,12 @@ class ObjectPage(Page):
             yield self._usage
 
     @property
+    def main_width(self) -> int:
+        """The first tab may have the usage beside it."""
+        width = self.size.width
+        return width if self.active or width < _WIDTH_MIN else width * 2 // 3
+
+    @property
     def text_spec(self) -> ViewSpec:
         """The object's own rows."""
         return super().text_spec if self.active else rows_of(self.subject)

@@ -31,6 +31,8 @@ class Pane(NamedTuple):
     #: when the command runs again: after the cluster has changed; always, because it measures; never, because it goes
     #: on and its lines are shown as they come.
     again: Literal["changed", "always", "never"] = "changed"
+    #: seconds between two runs, at least.
+    every_s: float = READ_S
     text: str = ""
     #: sentences, which are wrapped.
     is_prose: bool = False
@@ -66,7 +68,7 @@ class Output(Lines):
         self.show(self.pane.text)
         self.restart()
         if self.pane.command and self.pane.again != "never":
-            self.set_interval(READ_S, self.refresh_if_stale)
+            self.set_interval(self.pane.every_s, self.refresh_if_stale)
 
     def restart(self) -> None:
         """Run the command now."""

@@ -196,6 +196,11 @@ class PageView(Screen[None]):
         self.fit_panels()
         self.app.measure()
 
+    @property
+    def main_width(self) -> int:
+        """Of the panel with the tabs, with its frame."""
+        return self.size.width
+
     def draw_frame(self) -> None:
         """Write the lines and the title that have changed."""
         app, context = self.app, self.app.runner.settings.context
@@ -205,7 +210,7 @@ class PageView(Screen[None]):
                               context=context, namespace=app.namespace),
             "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else ""),
             "main": draw.crumbs(self.titles(pages), self._note, self.spec.search, inverted=self.spec.invert),
-            "tabs": draw.tabs([pane.title for pane in self.panes], self.active),
+            "tabs": draw.tabs([pane.title for pane in self.panes], self.active, self.main_width - 4),
             "foot": self.foot(),
         }  # fmt: skip
         for id_, text in texts.items():

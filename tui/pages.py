@@ -25,6 +25,11 @@ def list_page(table: str) -> Page:
     return Page(LISTS[table], [Pane(LISTS[table], table)])
 
 
+def _usage(kind: str, *arguments: str) -> Pane:
+    """Each run asks the nodes, which measure every 15 seconds."""
+    return Pane("Usage", command=(kind, "usage", *arguments), again="always", every_s=15.0)
+
+
 def job_page(target: Mapping[str, str]) -> Page:
     job, of_job = target["job"], {"job": target["job"]}
     return ObjectPage(
@@ -42,6 +47,7 @@ def job_page(target: Mapping[str, str]) -> Page:
                 fallback=("job", "inspect", job),
                 is_code=True,
             ),
+            _usage("job", "--", job),
         ],
         target,
     )
@@ -54,6 +60,7 @@ def alloc_page(target: Mapping[str, str]) -> Page:
         [
             Pane("Status", command=("alloc", "status", "-stats", alloc), again="always"),
             Pane("Placement", command=("alloc", "status", "-verbose", alloc), section="Placement"),
+            _usage("job", "-alloc", alloc, "--", target["job"]),
         ],
         target,
     )
@@ -74,6 +81,7 @@ def node_page(target: Mapping[str, str]) -> Page:
                 follows=True,
             ),
             Pane("Attributes", command=("node", "status", "-verbose", node), section="Attributes"),
+            _usage("node", node),
         ],
         target,
     )

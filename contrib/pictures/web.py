@@ -28,7 +28,7 @@ VIEWS = {
     "job-parameterized": ("jobs/export@default",),
     **{
         f"job-{tab}": (f"{_JOB}/{tab}",)
-        for tab in ("versions", "definition", "deployments", "evaluations", "services")
+        for tab in ("usage", "versions", "definition", "deployments", "evaluations", "services")
     },
     "run": ("jobs/run",),
     "plan": (f"{_JOB}/edit", "Plan"),

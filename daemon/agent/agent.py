@@ -241,6 +241,7 @@ class Agent:
         endpoints = (
             self._node.endpoints,
             self._node.volume_endpoints,
+            self._node.usage,
             NodeMonitor(self._monitor),
             self._diagnosis,
         )

@@ -55,6 +55,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("job why", "job_why:why", "Explain why a job is not running."),
     Entry("job failures", "job_failures:failures", "Show the failures of a job in the last seven days."),
     Entry("job logs", "job_logs:logs", "Show the output of all tasks of a job."),
+    Entry("job usage", "usage:job_usage", "Chart the CPU and memory usage of a job."),
+    Entry("job recommend", "usage:recommend", "Propose cpu and memory from the usage history."),
     Entry("job allocs", "job_allocs:allocs", "List the allocations of a job."),
     Entry("job stop", "job_stop:stop", "Stop a job and wait until it has stopped."),
     Entry("job start", "job_versions:start", "Start a stopped job again, unchanged."),
@@ -151,6 +153,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("notifier delete", "alerts:delete", "Delete a notifier."),
     Entry("node", "", "Inspect and manage the nodes that run tasks."),
     Entry("node status", "node_status:status", "List nodes, or show one node."),
+    Entry("node usage", "usage:node_usage", "Chart the CPU and memory usage of a node."),
     Entry(
         "node eligibility",
         "node_eligibility:eligibility",

@@ -8,7 +8,7 @@ the plain text, and colours are added last, so a coloured table is aligned like 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from daemon.model.wording import iso as iso
@@ -94,7 +94,15 @@ class Section:
         self.body = list(body)
 
 
-Block = Cell | Spans | Pairs | Table | Section
+class Drawing:
+    """Lines that fill a width: `width` on the console, and its own on a screen."""
+
+    def __init__(self, draw: Callable[[int], Sequence[Spans]], width: int) -> None:
+        self.draw = draw
+        self.width = width
+
+
+Block = Cell | Spans | Pairs | Table | Section | Drawing
 Report = list[Block]
 
 
@@ -153,6 +161,8 @@ def render(report: Iterable[Block], *, color: bool = False) -> list[str]:
             case Table():
                 lines.append(paint(_join(block.header, block.widths, False), "bold", color))
                 lines += [_join(row, block.widths, color) for row in block.rows]
+            case Drawing():
+                lines += render(block.draw(block.width), color=color)
             case Section():
                 lines += render(["", block.heading, *block.body], color=color)
     return lines

@@ -264,7 +264,13 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         "client.max_kill_timeout",
         "max_kill_timeout cannot be negative",
     )
-    for key in ("cpu_total_compute", "memory_total_mb", "disk_total_mb", "node_max_allocs"):
+    for key in (
+        "cpu_total_compute",
+        "memory_total_mb",
+        "disk_total_mb",
+        "node_max_allocs",
+        "usage_history_mb",
+    ):
         need(getattr(client, key) >= 0, f"client.{key}", f"{key} cannot be negative")
     for key, value in (
         ("cpu", client.reserved.cpu),

@@ -187,6 +187,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     max_dynamic_port: int = 32000
     max_kill_timeout_s: float | None = None
     node_max_allocs: int = 0
+    usage_history_mb: int = 200
     disable_remote_exec: bool = False
     cpu_total_compute: int = 0
     memory_total_mb: int = 0

@@ -56,6 +56,7 @@ from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
 from daemon.node.templates.watcher import Watcher
+from daemon.node.usage.recorder import UsageRecorder
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.volumes.site import Site
@@ -135,6 +136,7 @@ class NodeAgent:
             exec_disabled=config.client.disable_remote_exec,
         )
         self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
+        self.usage = UsageRecorder(self._machine.usage, lambda: self._probes.resources(config))
 
     @property
     def node_id(self) -> str:
@@ -210,6 +212,8 @@ class NodeAgent:
             ("devices", self._devices.run),
             ("clock", self._machine.clock.watch),
             ("bridge", self._machine.networks.watch),
+            ("usage measurements", self.usage.measure),
+            ("usage history", self.usage.write),
         ):
             self._loops.keep(name, loop)
         log.info("node %s (%s) runs %d allocations", self.config.name, self.node_id, len(self.runners))
@@ -287,6 +291,7 @@ class NodeAgent:
             if (most_s := config.client.max_kill_timeout_s) is None
             else int(most_s * 1e9),
             prober=self._machine.prober,
+            usage=self.usage,
             watcher=self._watcher,
             vaults=self._vaults,
             fetcher=Fetcher(config, lambda: self.names.local if config.consul.serve else None),
@@ -404,6 +409,7 @@ class NodeAgent:
         await self._devices.close()
         if self._has_parts:
             await self._drivers.close(end_supervisor=kill_tasks)
+        await self.usage.flush()
         await asyncio.to_thread(self._machine.close)
         if self._failure is not None and not self._failure.done():
             self._failure.set_result(None)

@@ -21,6 +21,7 @@ from daemon.node.identity import DirectoryLock, Identity, boot_id, load_identity
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
+from daemon.node.usage.file import UsageFile
 from daemon.node.volumes.plugins import VolumePlugins
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.private import private_directory
@@ -36,6 +37,8 @@ class Machine:
         self._config = config
         self._lock = DirectoryLock(config.state_path)
         self.store = NodeStore(config.state_path / "state.db")
+        usage_mb = config.client.usage_history_mb
+        self.usage = UsageFile(config.state_path / "usage.db", usage_mb) if usage_mb else None
         self.disk = AllocDisk(
             config.alloc_path,
             config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS),

@@ -43,6 +43,7 @@ from daemon.model.scopes import Namespace, NodePool
 from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.summary import JobSummary
+from daemon.model.usage import FormerNodes
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
 from daemon.model.volume import DynamicVolume, JobBindings, VolumeClaim
@@ -226,6 +227,7 @@ class Tables:
         self.launches = table("launches", Launches, _job_key, "launches")
         self.failures = table("failures", JobFailures, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
+        self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
         self.bindings = table("bindings", JobBindings, _job_key, "volumes")
         #: claims of a job's sticky groups.

@@ -20,6 +20,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
+from plugins.cgroups.sample import Sampler
 from plugins.configblock import decode
 from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.cgroups import SharedParent
@@ -422,6 +423,26 @@ class DockerDriver(Driver):
         sample = await self.engine.call(lambda client: client.stats(container, stream=False, one_shot=True))
         found = stats_of(sample, tracked.cpu, time.monotonic_ns())
         return msgspec.structs.replace(found, timestamp_ns=time.time_ns())
+
+    async def sample(self, task_ids: Sequence[str]) -> dict[str, TaskStats]:
+        """From the containers' cgroups where possible: the engine is slower, and has no memory peak with cgroup v2."""
+        samplers = {}
+        for task_id in task_ids:
+            with suppress(DriverError):
+                tracked = self._tracked(task_id)
+                if tracked.sampler is None:
+                    container = tracked.state.container_id
+                    pid = (await self.engine.inspect(container))["State"].get("Pid", 0)
+                    tracked.sampler = await asyncio.to_thread(Sampler.of_container, pid, container)
+                samplers[task_id] = tracked.sampler
+        found = await asyncio.to_thread(
+            lambda: {id_: got for id_, each in samplers.items() if (got := each.read())}
+        )
+        for task_id in samplers.keys() - found.keys():
+            with suppress(DriverError):
+                if (stats := await self.stats(task_id)).memory_rss_bytes:
+                    found[task_id] = msgspec.structs.replace(stats, memory_max_usage_bytes=0)
+        return found
 
     async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
         """The task's events show the progress."""

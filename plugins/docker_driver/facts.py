@@ -94,6 +94,7 @@ def stats_of(sample: dict[str, Any], rate: CpuRate, now_ns: int) -> TaskStats:
     return TaskStats(
         timestamp_ns=now_ns,
         cpu_total_ns=total_ns,
+        cpu_throttled_ns=int((cpu.get("throttling_data") or {}).get("throttled_time") or 0),
         cpu_percent=rate.percent(now_ns, total_ns),
         memory_rss_bytes=rss or max(0, usage - cache),
         memory_cache_bytes=cache,

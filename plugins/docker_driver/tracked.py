@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from plugins.cgroups.sample import Sampler
 from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import ended_mono_ns, exit_result
@@ -55,6 +56,7 @@ class Tracked:
         self.task_id = task_id
         self.state = state
         self.cpu = CpuRate()
+        self.sampler: Sampler | None = None
         self.logger = logger
         self._pump = pump
         self._pumping = (

@@ -10,23 +10,26 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from plugins.cgroups.sample import Sampler
 from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.driver import Driver, DriverContext, TaskHandle, TaskStats
 from plugins.supervisor.client import SupervisorClient
 from plugins.supervisor.commands import signal_number
-from plugins.supervisor.statistics import Meter
+from plugins.supervisor.statistics import Meter, sample_processes
 from plugins.supervisor.types import TaskInfo
 
 
 class Known:
     """A task that this driver object has started or recovered."""
 
-    __slots__ = ("info", "meter", "state")
+    __slots__ = ("info", "meter", "sampler", "state")
 
     def __init__(self, info: TaskInfo, state: dict[str, Any]) -> None:
         self.info = info
         self.state = state
         self.meter = Meter()
+        cgroup = state.get("cgroup")
+        self.sampler = Sampler(cgroup["version"], cgroup["dirs"]) if cgroup else None
 
 
 class SupervisedDriver(Driver):
@@ -99,6 +102,21 @@ class SupervisedDriver(Driver):
         if found is None:
             raise TaskNotFound(f"task {task_id!r} does not run any more")
         return found
+
+    async def sample(self, task_ids: Sequence[str]) -> dict[str, TaskStats]:
+        """From the cgroups, and from one pass over /proc for the tasks that have none."""
+        tasks = {id_: self.tasks[id_] for id_ in task_ids if id_ in self.tasks}
+
+        def read() -> dict[str, TaskStats]:
+            found = {
+                id_: stats for id_, each in tasks.items() if each.sampler and (stats := each.sampler.read())
+            }
+            others = {
+                self.supervisor.marker_of(id_): each.info for id_, each in tasks.items() if id_ not in found
+            }
+            return found | sample_processes(others) if others else found
+
+        return await asyncio.to_thread(read)
 
     async def close(self) -> None:
         """Forget all tasks in this object; the supervisor and the tasks continue."""

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 import time
-from pathlib import Path
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, cast
 
+from plugins.cgroups.sample import read_file, value_of
 from plugins.cgroups.usage import Usage, read_usage
 from plugins.cpu_rate import CpuRate
 from plugins.driver import TaskStats
-from plugins.supervisor.kill import find_members
+from plugins.supervisor.kernel import all_stats
+from plugins.supervisor.kill import MARKER, find_members
 
 if TYPE_CHECKING:
     from plugins.cgroups.layout import Layout
+    from plugins.supervisor.types import TaskInfo
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -45,13 +48,44 @@ class Meter:
 
 def _from_proc(pid: int, marker: str, start: int) -> Usage | None:
     members = find_members(pid, marker, start)
-    if not members:
-        return None
+    return _of_processes([each.pid for each in members]) if members else None
+
+
+def sample_processes(tasks: Mapping[str, TaskInfo]) -> dict[str, TaskStats]:
+    """The usage of tasks without a cgroup, by their ids. `tasks`: by their markers. Cost: all of /proc, once."""
+    marked = {f"{MARKER}={marker}".encode(): info.id for marker, info in tasks.items()}
+    owners = {info.pid: info.id for info in tasks.values()}
+    oldest = min(info.start for info in tasks.values())
+    members: dict[str, list[int]] = {}
+    # parents come before their children
+    for stat in sorted(all_stats(), key=lambda each: (each.start, each.pid)):
+        if stat.start < oldest or stat.state in "ZX":
+            continue
+        owner = owners.get(stat.pid) or owners.get(stat.ppid) or owners.get(stat.session)
+        if not owner:
+            owner = next(
+                filter(None, map(marked.get, read_file(f"/proc/{stat.pid}/environ").split(b"\0"))), None
+            )
+        if owner:
+            owners[stat.pid] = owner
+            members.setdefault(owner, []).append(stat.pid)
+    found = {}
+    for task_id, pids in members.items():
+        usage = _of_processes(pids)
+        peak_kib = sum(value_of(read_file(f"/proc/{pid}/status"), b"VmHWM:") for pid in pids)
+        found[task_id] = TaskStats(
+            timestamp_ns=0,
+            cpu_total_ns=usage.cpu_ns,
+            memory_rss_bytes=usage.memory_rss_bytes,
+            memory_max_usage_bytes=peak_kib << 10,
+        )
+    return found
+
+
+def _of_processes(pids: Sequence[int]) -> Usage:
     usage = Usage()
-    for stat in members:
-        try:
-            words = Path(f"/proc/{stat.pid}/stat").read_bytes().rpartition(b")")[2].split()
-        except OSError:
+    for pid in pids:
+        if not (words := read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()):
             continue
         # utime and stime, and cutime and cstime of reaped children
         usage.cpu_ns += sum(int(word) for word in words[11:15]) * 1_000_000_000 // _TICKS

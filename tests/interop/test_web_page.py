@@ -172,7 +172,8 @@ def test_a_team_member_finds_and_fixes_a_failing_job(agent, page):
 
     follow(page, "Nodes")
     page.locator("tbody a").first.click()
-    shows(page, "Memory", ".trends")
+    shows(page, "Memory", ".gauges")
+    shows(page, "peak", ".history")
     confirm(page, "Drain")
     page.expect(page.locator(".heading .badge")).to_have_text(re.compile("draining|ineligible"))
     assert json.loads(admin(agent, "node", "status", "-json"))[0]["SchedulingEligibility"] == "ineligible"

@@ -141,6 +141,7 @@ class SimNodeMachine:
     def __init__(self, node):
         self._node = node
         self.store = node.store.again()
+        self.usage = None
         self.disk = node.alloc_disk
         self.volumes = node.volumes
         self.rebooted = False
@@ -232,7 +233,7 @@ class SimNode:
         )
         async with starting(client, self.identity):
             await agent.start()
-        dispatcher.add(agent.endpoints, agent.volume_endpoints)
+        dispatcher.add(agent.endpoints, agent.volume_endpoints, agent.usage)
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:

@@ -282,6 +282,6 @@ async def running(data_dir: Path, server: Any, **facts: Any) -> Any:
 async def call_node(agent, name, request, stream=None):
     """Call an operation of the node, as its server does."""
     dispatcher = Dispatcher()
-    dispatcher.add(agent.endpoints, agent.volume_endpoints)
+    dispatcher.add(agent.endpoints, agent.volume_endpoints, agent.usage)
     answer = await dispatcher.call(name, encode(request), Caller(Role.SERVER), stream=stream)
     return decode(answer, OPERATIONS[name].response) if stream is None else None

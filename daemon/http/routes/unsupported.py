@@ -15,7 +15,7 @@ _NOT_IMPLEMENTED = {
     _CSI: "GET volumes/external, GET volumes/snapshot, PUT volumes/snapshot, DELETE volumes/snapshot",
     f"{_ENTERPRISE}: encamp has no Sentinel; the capabilities of a namespace limit its jobs": """GET sentinel/policies,
         GET sentinel/policy/{name}, PUT sentinel/policy/{name}, DELETE sentinel/policy/{name}""",
-    f"{_ENTERPRISE}: encamp makes no recommendations; /v1/metrics has the usage of tasks": """GET recommendations,
+    f"{_ENTERPRISE}: encamp has its own recommendations at /v1/job/ID/recommend": """GET recommendations,
         PUT recommendations/apply, PUT recommendation, GET recommendation/{id}, DELETE recommendation/{id}""",
     f"{_ENTERPRISE}: encamp needs no license": "PUT operator/license, PUT operator/utilization",
     "nodes of encamp have keys instead of identity tokens; /v1/operator/keys lists them": """GET client/identity,

@@ -8,7 +8,8 @@ import { bytes, megahertz, MIB, plural, sentence, short } from "./format.js";
 import { logs } from "./logs.js";
 import { to } from "./page.js";
 import { shell } from "./shell.js";
-import { ago, badge, card, empty, facts, heading, link, mono, muted, sampled, table, tabs, trend } from "./widgets.js";
+import { usageCard } from "./usage.js";
+import { ago, badge, card, empty, facts, gauge, heading, link, mono, muted, table, tabs } from "./widgets.js";
 
 const TABS = [["Overview", ""], ["Logs", "logs"], ["Files", "fs"], ["Shell", "shell"]];
 const MEASURE_MS = 2000;
@@ -68,14 +69,15 @@ const CHECK_COLUMNS = [
 function tasks(page, current) {
   const [cpu, memory] = [new Map(), new Map()];
   let checks = [];
+  const history = usageCard(page, path`job/${current().JobID}/usage`, { namespace: current().Namespace, alloc: current().ID });
   page.every(MEASURE_MS, async () => {
     if (current().ClientStatus !== "running") return;
     // a node that does not answer leaves the rest of the view as it is
     const read = (part) => optional(page.get(path`client/allocation/${current().ID}/${part}`)).catch(() => null);
     const [stats, results] = await Promise.all([read("stats"), read("checks")]);
     for (const [name, { ResourceUsage: used }] of Object.entries(stats?.Tasks ?? {})) {
-      cpu.set(name, sampled(cpu.get(name), used.CpuStats.TotalTicks));
-      memory.set(name, sampled(memory.get(name), used.MemoryStats.RSS || used.MemoryStats.Usage));
+      cpu.set(name, used.CpuStats.TotalTicks);
+      memory.set(name, used.MemoryStats.RSS || used.MemoryStats.Usage);
     }
     checks = Object.values(results ?? {});
   });
@@ -83,15 +85,16 @@ function tasks(page, current) {
   const task = ([name, state]) => {
     const reserved = current().AllocatedResources?.Tasks?.[name];
     return card([`Task ${name} `, badge(state.Failed ? "failed" : state.State)], [
-      state.State === "running" && reserved && h(".trends",
-        trend("CPU", cpu.get(name), reserved.Cpu.CpuShares, megahertz),
-        trend("Memory", memory.get(name), reserved.Memory.MemoryMB * MIB, bytes)),
+      state.State === "running" && reserved && h(".gauges",
+        gauge("CPU", cpu.get(name), reserved.Cpu.CpuShares, megahertz),
+        gauge("Memory", memory.get(name), reserved.Memory.MemoryMB * MIB, bytes)),
       table(EVENT_COLUMNS, (state.Events ?? []).toReversed(), "No events."),
     ], [state.Restarts > 0 && muted(plural(state.Restarts, "restart")), link(to.alloc(current().ID, "logs", { task: name }), "Output")]);
   };
   return () => {
     const states = Object.entries(current().TaskStates ?? {});
     return [
+      history(),
       states.length ? states.map(task) : card("Tasks", empty("The node has not reported any task yet.")),
       checks.length > 0 && card("Checks", table(CHECK_COLUMNS, checks)),
     ];

@@ -1,7 +1,7 @@
 // Describes elements, and updates the document to match, so that focus, selection and scrolling survive an update.
 // Strings only ever become text nodes and attribute values: nothing here parses markup.
 
-const SVG = new Set(["svg", "path", "polyline", "polygon"]);
+const SVG = new Set(["svg", "path"]);
 const described = new WeakMap();
 
 /** `h("a.button", {href}, "text")`. Attributes that are null or false are left out. `onpaint` runs after each update. */

@@ -9,9 +9,10 @@ import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
 import { to } from "./page.js";
 import { instances } from "./services.js";
+import { usageCard } from "./usage.js";
 import { ago, badge, card, diff, empty, facts, heading, link, meter, mono, muted, notice, outside, pairs, source, table, tabs } from "./widgets.js";
 
-const TABS = ["", "logs", "failures", "versions", "definition", "deployments", "evaluations", "services"];
+const TABS = ["", "logs", "failures", "usage", "versions", "definition", "deployments", "evaluations", "services"];
 const TABLES = { "": "allocs", deployments: "deployments", evaluations: "evals" };
 const GROUPS_MAX = 100;
 
@@ -63,6 +64,7 @@ export async function job(page, name, tab) {
     ],
     logs: tab === "logs" && jobLogs(page, job, launches(job)),
     failures: () => failureCards(more),
+    usage: tab === "usage" && usageCard(page, path`job/${id}/usage`, { namespace }),
     versions: () => more.Versions.map((each, at) => versionCard(page, job, each, more.Diffs?.[at])),
     definition: () => [outdated(job, more), card(`Version ${more.Version}`, source(more.Source))],
     deployments: () => [deploymentCard(page, deployment), rows()],

@@ -6,7 +6,8 @@ import { h } from "./dom.js";
 import { bytes, megahertz, tone } from "./format.js";
 import { listing } from "./lists.js";
 import { to } from "./page.js";
-import { ago, badge, card, facts, field, heading, link, mono, notice, pairs, sampled, table, trend } from "./widgets.js";
+import { usageCard } from "./usage.js";
+import { ago, badge, card, facts, field, gauge, heading, link, mono, notice, pairs, table } from "./widgets.js";
 
 const MEASURE_MS = 2000;
 const DEADLINES = [[3600, "1 hour"], [600, "10 minutes"], [14400, "4 hours"], [0, "None: wait for all allocations"], [-1, "Stop all allocations now"]];
@@ -64,7 +65,7 @@ const DRIVER_COLUMNS = [
 
 export async function node(page, name) {
   const id = await idOf(page, decodeURIComponent(name));
-  let node, host, cpu, memory, disk;
+  let node, host;
   const [allocs] = await Promise.all([
     listing(page, "allocs", { node: id }, "Allocations"),
     page.watch([`Node:${id}`], "*", async () => (node = await page.get(path`node/${id}`))),
@@ -74,10 +75,9 @@ export async function node(page, name) {
   page.every(MEASURE_MS, async () => {
     // a node that does not answer leaves the rest of the view as it is
     host = node.Status === "ready" && (await optional(page.get("client/stats", { node_id: id })).catch(() => null));
-    if (!host) return;
-    [cpu, memory, disk] = [sampled(cpu, host.CPUTicksConsumed), sampled(memory, host.Memory.Used), sampled(disk, host.AllocDirStats?.Used ?? 0)];
   });
 
+  const history = usageCard(page, path`node/${id}/usage`);
   const event = (each) => h("li", { class: tone("") }, h("span", each.Message), ago(each.Timestamp));
   return () => [
     heading(node.Name, {
@@ -90,9 +90,10 @@ export async function node(page, name) {
     ]),
     node.DrainStrategy && notice("warn", "This node is being drained.",
       node.DrainStrategy.Deadline > 0 && [" Remaining allocations are stopped ", ago(node.DrainStrategy.ForceDeadline), "."]),
-    host && card("Usage", h(".trends",
-      trend("CPU", cpu, node.NodeResources.Cpu.CpuShares, megahertz, ""), trend("Memory", memory, host.Memory.Total, bytes, ""),
-      trend("Disk", disk, host.AllocDirStats?.Size ?? 0, bytes, ""))),
+    host && card("Usage", h(".gauges",
+      gauge("CPU", host.CPUTicksConsumed, node.NodeResources.Cpu.CpuShares, megahertz, ""), gauge("Memory", host.Memory.Used, host.Memory.Total, bytes, ""),
+      gauge("Disk", host.AllocDirStats?.Used ?? 0, host.AllocDirStats?.Size ?? 0, bytes, ""))),
+    history(),
     allocs(),
     h(".columns",
       h(".stack", card("Drivers", table(DRIVER_COLUMNS, Object.entries(node.Drivers ?? {}).sort())),

@@ -101,22 +101,10 @@ export function stacked(counts, href, tone) {
   return [h(".bar.stacked", { "aria-hidden": "true" }, shown.map(part)), h(".legend", shown.map(word))];
 }
 
-const SAMPLES = 60;
-
-/** Adds a measurement to those that `trend` shows. */
-export const sampled = (samples = [], value) => [...samples, value].slice(-SAMPLES);
-
-/** The latest value and its history, against a limit. */
-export function trend(title, samples, limit, format, noun = "reserved") {
-  if (!samples?.length) return h(".trend", h("span.muted", title), h("p.muted", "No measurement."));
-  const top = Math.max(limit, ...samples, 1);
-  const values = samples.length > 1 ? samples : [samples[0], samples[0]];
-  const points = values.map((each, at) => `${(100 * at) / (values.length - 1)},${39 - (37 * each) / top}`).join(" ");
-  return h(".trend",
-    h("span.muted", title),
-    h("p", h("b", format(samples.at(-1))), muted(` of ${format(limit)} ${noun}`)),
-    h("svg", { viewBox: "0 0 100 40", preserveAspectRatio: "none", "aria-hidden": "true" },
-      h("polygon", { points: `0,40 ${points} 100,40` }), h("polyline", { points })));
+/** The latest measurement, against a limit. */
+export function gauge(title, value, limit, format, noun = "reserved") {
+  return h(".gauge", muted(title), value == null ? h("p.muted", "No measurement.")
+    : [h("p", h("b", format(value)), muted(` of ${format(limit)} ${noun}`)), meter(value, limit)]);
 }
 
 /** A job's difference from another version, as the API gives it. */

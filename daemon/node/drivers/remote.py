@@ -72,6 +72,10 @@ class RemoteDriver:
         """Resource usage of a task."""
         return await self._host.call(self._driver.stats(task_id), timeout_s=10.0)
 
+    async def sample(self, task_ids: Sequence[str]) -> dict[str, TaskStats]:
+        """Resource usage of many tasks."""
+        return await self._host.call(self._driver.sample(task_ids), timeout_s=_SHORT_S)
+
     async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:
         """Get an image before an update needs it."""
         return await self._host.call(

@@ -25,6 +25,7 @@ from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
 from daemon.node.templates.watcher import Watcher
+from daemon.node.usage.recorder import UsageRecorder
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 
@@ -57,6 +58,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     #: reports a state to the servers, with the services if there are any.
     report: Callable[[Allocation, tuple[ServiceInstance, ...] | None], None]
     prober: Prober
+    usage: UsageRecorder
     #: watches the variables and services that templates read.
     watcher: Watcher
     vaults: Vaults

@@ -155,8 +155,13 @@ class TaskRunner:
         self._answered = attempt
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
-            self.hooks.poststart(Running(self.driver(), self.id_of(attempt), recovered=False))
+            self._running(attempt, recovered=False)
         self._post(answer)
+
+    def _running(self, attempt: int, *, recovered: bool) -> None:
+        driver, id_ = self.driver(), self.id_of(attempt)
+        self.hooks.poststart(Running(driver, id_, recovered=recovered))
+        self._deps.usage.begin(id_, driver, self.context.placed(), self._name, is_new=not recovered)
 
     async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
         # before the first attempt, the allocation's directories have just been written
@@ -237,6 +242,7 @@ class TaskRunner:
                 tries += 1
                 await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
+        self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
         stderr = "" if result.successful else await self._last_lines()
         given = self.context.placed().alloc.allocated_resources.tasks.get(self._name)
@@ -290,7 +296,7 @@ class TaskRunner:
                 return
         self._post(i.Recovered(attempt=attempt))
         self._wait_for_end(attempt, rebooted=self._deps.rebooted)
-        self.hooks.poststart(Running(self.driver(), self.id_of(attempt), recovered=True))
+        self._running(attempt, recovered=True)
 
     def _is_final(self, error: DriverError) -> bool:
         """Whether the driver's answer is reliable. It is not while the driver cannot work (no supervisor, no
@@ -326,6 +332,7 @@ class TaskRunner:
 
     async def _destroy(self, attempt: int) -> None:
         self._end_wait()
+        self._deps.usage.end(self.id_of(attempt), ExitResult())
         tries = 0
         while True:
             try:

@@ -44,6 +44,7 @@ from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpo
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
+from daemon.server.endpoints.usage import UsageEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.vault import VaultEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
@@ -124,6 +125,7 @@ def endpoints(parts: Parts) -> list[object]:
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl, parts.config.vaults),
         TokenEndpoints(context, parts.config, parts.tokens),
         OneTimeEndpoints(context, parts.tokens),
+        UsageEndpoints(context, parts.to_node),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),

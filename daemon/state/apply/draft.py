@@ -26,6 +26,7 @@ from daemon.state.apply.plain_draft import PlainDraft
 from daemon.state.changes import Changes
 from daemon.state.commands.base import Command
 from daemon.state.failures import with_failures
+from daemon.state.former_nodes import former_nodes
 from daemon.state.job_status import derived_status
 from daemon.state.job_versions import trimmed_versions
 from daemon.state.quotas import QuotaLedger
@@ -51,6 +52,8 @@ class Draft(PlainDraft):
         self._evals: dict[str, tuple[Evaluation | None, Evaluation | None]] = {}
         self._allocs: dict[str, tuple[Allocation | None, Allocation | None]] = {}
         #: job -> whether evaluations of it were collected by this entry.
+        #: deleted allocations, with the ids of their top-level jobs.
+        self._removed: list[tuple[str, Allocation]] = []
         self._touched: dict[JobKey, bool] = {}
         self._summary = SummaryDelta()
         self._deployments: dict[str, tuple[Deployment | None, Deployment | None]] = {}
@@ -88,6 +91,7 @@ class Draft(PlainDraft):
         self.remove(self.tables.launches, job.key)
         self.remove(self.tables.scaling, job.key)
         self.remove(self.tables.claims, job.key)
+        self.remove(self.tables.former_nodes, job.key)
         if job.parent_id:
             # any other job may be submitted again, and must find its data
             self.remove(self.tables.bindings, job.key)
@@ -227,6 +231,8 @@ class Draft(PlainDraft):
             self.put_services(alloc.id, ())
         _note(self._allocs, alloc.id, without_states(alloc), None)
         key = (alloc.namespace, alloc.job_id)
+        if job := self.tables.jobs.get(key):
+            self._removed.append((job.parent_id or job.id, alloc))
         if not alloc.client_terminal:
             self._summary.moved(key, alloc.task_group, alloc.client_status, None)
         self.touch(key)
@@ -261,6 +267,9 @@ class Draft(PlainDraft):
             row = with_end(tables, child, self.day_ns, self.index)
             if row is not None:
                 self.put(tables.launches, row)
+        if self._removed:
+            for former in former_nodes(tables, self._removed, self.day_ns):
+                self.put(tables.former_nodes, former)
         changes.nodes = tuple(self._nodes.values())
         changes.jobs = tuple(self._jobs.values())
         changes.evals = tuple(self._evals.values())

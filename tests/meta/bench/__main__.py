@@ -30,6 +30,7 @@ WORKLOADS = (
     "templates",
     "list",
     "growth",
+    "history",
     "full",
     "tui",
     "web",

@@ -85,6 +85,7 @@ BackupTarget.Delete                 cluster:manage               operator
 BackupTarget.Get                    operator:read                operator reader
 BackupTarget.List                   operator:read                operator reader
 BackupTarget.Upsert                 cluster:manage               operator
+ClientStats.ReadUsage               -
 ClientStats.Stats                   node:read                    operator reader
 CSIPlugin.Get                       plugin:read                  operator reader
 CSIPlugin.List                      plugin:list                  operator reader
@@ -151,12 +152,15 @@ Job.LatestDeployment                read-job                     operator reader
 Job.List                            list-jobs                    operator reader
 Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader
+Job.Recommend                       read-job                     operator reader
 Job.Register                        register-job                 operator
 Job.Revert                          revert-job                   operator
 Job.Scale                           scale-job                    operator
 Job.ScaleStatus                     read-job-scaling             operator reader
 Job.Stable                          stable-job                   operator
 Job.TagVersion                      tag-job-version              operator
+Job.Usage                           read-job                     operator reader
+Job.FailureUsage                    read-job                     operator reader
 Job.Validate                        read-job                     operator reader
 Job.Why                             read-job                     operator reader
 JoinToken.Check                     -                            operator node stranger
@@ -205,6 +209,7 @@ Node.UpdateEligibility              node:write                   operator
 Node.UpdateStatus                   -                            node
 Node.UpdateStatuses                 -
 Node.WatchMesh                      -                            node
+Node.Usage                          node:read                    operator reader
 NodeMeta.Apply                      node:write                   operator
 NodeMeta.Read                       node:read                    operator reader
 NodePool.DeleteNodePool             delete-node-pool             operator

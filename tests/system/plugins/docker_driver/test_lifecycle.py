@@ -184,6 +184,9 @@ async def test_stats_are_the_containers(driver: DockerDriver, make_task: MakeTas
     assert found.pids >= 1
     with pytest.raises(TaskNotFound):
         await driver.stats("no/such/1")
+    [sampled] = (await driver.sample([task.id, "no/such/1"])).values()
+    assert sampled.cpu_total_ns >= found.cpu_total_ns
+    assert sampled.memory_max_usage_bytes > 0, "only the container's cgroup gives a sample its peak"
 
 
 async def test_a_cancelled_start_can_be_repeated(

@@ -35,7 +35,7 @@ LEAST = {
         Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
-        Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem
+        Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
@@ -47,6 +47,7 @@ LEAST = {
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
     "read-job": """Alert.List Alloc.GetServiceRegistrations Job.GetServiceRegistrations
+        Job.Usage Job.FailureUsage Job.Recommend
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
@@ -91,7 +92,7 @@ LEAST = {
     "variables: read": "Variables.Read",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
     "variables: destroy": "Variables.Delete",
-    "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List NodeMeta.Read Status.Members",
+    "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members",
     "node: write": """Allocations.GarbageCollectAll Node.Deregister Node.Evaluate Node.UpdateDrain
         Node.UpdateEligibility NodeMeta.Apply""",
     "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",

@@ -1,0 +1,1 @@
+"""The usage history of a node and its tasks."""

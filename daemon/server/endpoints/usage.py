@@ -1,0 +1,213 @@
+"""The operations of the usage history. They ask the nodes that have it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from daemon.aio.scope import Scope
+from daemon.api import usage as api
+from daemon.api.access import Caller, Role
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import UNKNOWN_METHOD, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.job import Job
+from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.context import ServerContext
+from daemon.server.job_kinds import is_system
+from daemon.server.queries import namespace_of
+from daemon.server.routing.to_node import NodeRouter
+from daemon.server.usage import history
+from daemon.server.usage.sizing import recommend
+
+_AT_ONCE = 64
+#: for one node and for all; commands wait 15 s.
+_NODE_S, _ALL_S = 8.0, 12.0
+#: the time before the end of a run that its chart shows.
+_RUN_S = 1800
+
+
+class UsageEndpoints:
+    """The handlers."""
+
+    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
+        self._context = context
+        self._to_node = to_node
+
+    @handles(api.JOB_USAGE)
+    async def job(self, request: api.JobUsageQuery, call: Call) -> api.UsageResponse:
+        """One series for each task. Raises: InvalidInput."""
+        state, job = self._context.state, call.target
+        since, until, now = self._times(request.period or DAY_S, request.until)
+        window = Window.of(max(since, history.began(state, job, request.alloc)), until, now)
+        asked = replace(_about(job, window), group=request.group, task=request.task, alloc=request.alloc)
+        failures = history.failures_of(state, job, request.alloc)
+        marks = [
+            *history.deployment_marks(state, job),
+            *history.failure_marks(failures, with_first=not request.alloc),
+        ]
+        nodes = history.nodes_of(state, job, window.since, request.alloc)
+        return self._response(*await self._gather(nodes, asked, call), marks)
+
+    @handles(api.FAILURE_USAGE)
+    async def failure(self, request: api.FailureUsageQuery, call: Call) -> api.UsageResponse:
+        """In steps of seconds; by the minute if the node has not seen the run end. Raises: NotFound."""
+        state, namespace = self._context.state, namespace_of(request.namespace)
+        job = state.job(namespace, request.id)
+        job_id = (job and job.parent_id) or request.id
+        row = state.table("failures").get((namespace, job_id))
+        alike = [
+            each
+            for each in (row.failures if row else ())
+            if (each.alloc_id, each.task) == (request.alloc, request.task)
+        ]
+        if not alike or not request.alloc:
+            raise NotFound(
+                f"job {request.id!r} has no failure of task {request.task!r} in allocation {request.alloc!r}"
+            )
+        failure = min(alike, key=lambda each: abs(each.last_ns // NS_PER_S - request.ended))
+        ended = failure.last_ns // NS_PER_S
+        window = Window.of(*self._times(_RUN_S, ended + MINUTE_S))
+        asked = api.ReadUsageRequest(
+            id="", namespace=namespace, job_id=job_id, alloc=failure.alloc_id, task=failure.task, ended=ended,
+            **window._asdict(),
+        )  # fmt: skip
+        marks = history.failure_marks([failure], with_first=False)
+        return self._response(*await self._gather([failure.node_id], asked, call), marks)
+
+    @handles(api.NODE_USAGE)
+    async def node(self, request: api.UsageQuery, call: Call) -> api.UsageResponse:
+        """The whole machine, with the failures of the jobs that the caller may read. Raises: InvalidInput."""
+        since, until, _ = self._times(request.period or DAY_S, request.until)
+        node_id = call.target.id
+        marks = [
+            replace(mark, text=f"{row.job_id}: {mark.text}", group="", task="")
+            for row in self._context.state.table("failures").values()
+            if call.rights.has("read-job", row.namespace)
+            for mark in history.failure_marks(
+                (each for each in row.failures if each.node_id == node_id), with_first=False
+            )
+        ]
+        asked = api.ReadUsageRequest(id="", since=since, until=until + 1)
+        return self._response(*await self._gather([node_id], asked, call), marks)
+
+    @handles(api.JOB_RECOMMEND)
+    async def recommend(self, request: api.PeriodQuery, call: Call) -> api.RecommendResponse:
+        """A size for each task of the job's latest version. Raises: InvalidInput."""
+        state, job = self._context.state, call.target
+        since, until, _ = self._times(request.period or HISTORY_S, 0)
+        since = max(since, history.began(state, job))
+        # later buckets count too, in case a node's clock is ahead
+        asked = replace(_about(job, Window(since - MINUTE_S, until + DAY_S, HISTORY_S)), for_sizing=True)
+        failures = [each for each in history.failures_of(state, job) if each.last_ns >= since * NS_PER_S]
+        running = {name: each.running for name, each in state.summary(*job.key).summary.items()}
+        found, missing = await self._gather(history.nodes_of(state, job, since), asked, call)
+        known = {(each.group, each.task): each for each in found.tasks}
+        tasks = tuple(
+            recommend(
+                task,
+                known.get((group.name, task.name), api.TaskHistory(group=group.name)),
+                [each for each in failures if (each.group, each.task) == (group.name, task.name)],
+                running.get(group.name, 0) if is_system(job) else group.count,
+                is_complete=not missing,
+                ends=job.ends(group) or bool(task.lifecycle and not task.lifecycle.sidecar),
+            )
+            for group in job.task_groups
+            for task in group.tasks
+        )
+        return api.RecommendResponse(
+            index=state.index, namespace=job.namespace, job_id=job.id, tasks=tasks, missing=missing
+        )
+
+    def _times(self, period: int, until: int) -> tuple[int, int, int]:
+        """The beginning and the end of a period, and the present."""
+        if period < 0 or until < 0:
+            raise InvalidInput("a period or a time cannot be negative")
+        now = self._context.clock.wall_ns() // NS_PER_S
+        until = min(until or now, now)
+        return until - min(period, HISTORY_S), until, now
+
+    def _response(
+        self,
+        found: api.ReadUsageResponse,
+        missing: tuple[api.MissingNode, ...],
+        marks: Iterable[api.UsageMark],
+    ) -> api.UsageResponse:
+        within = (each for each in marks if found.since <= each.time <= found.until)
+        return api.UsageResponse(
+            index=self._context.state.index,
+            since=found.since,
+            until=found.until,
+            step=found.step,
+            series=tuple(history.series(each) for each in found.tasks[:TASKS_MAX] if each.buckets),
+            truncated=len(found.tasks) > TASKS_MAX,
+            marks=tuple(sorted(within, key=lambda each: each.time)),
+            missing=missing,
+        )
+
+    async def _gather(
+        self, node_ids: Sequence[str], asked: api.ReadUsageRequest, call: Call
+    ) -> tuple[api.ReadUsageResponse, tuple[api.MissingNode, ...]]:
+        """The merged responses, and the nodes whose part is missing."""
+        latest = api.ReadUsageResponse(since=asked.since, until=asked.until, step=asked.step)
+        tasks: dict[tuple[str, str], api.TaskHistory] = {}
+        problems = dict.fromkeys(node_ids, "it did not respond in time")
+        waiting = iter(node_ids)
+
+        async def work() -> None:
+            nonlocal latest
+            for node_id in waiting:
+                try:
+                    part = await self._ask(node_id, asked, call)
+                except TimeoutError:
+                    continue
+                except EncampError as error:
+                    is_old = error.message.startswith(UNKNOWN_METHOD)
+                    problems[node_id] = (
+                        "its version of encamp keeps no usage history" if is_old else error.message
+                    )
+                    continue
+                for each in part.tasks:
+                    tasks[each.group, each.task] = history.merged(each, tasks.get((each.group, each.task)))
+                    latest = part
+                problems[node_id] = part.problem
+
+        with suppress(TimeoutError):
+            async with Scope("usage") as scope, asyncio.timeout(_ALL_S):
+                for _ in node_ids[:_AT_ONCE]:
+                    scope.spawn(work(), "ask")
+                await scope.drain()
+        missing = tuple(
+            api.MissingNode(
+                id=id_, name=node.name if (node := self._context.state.node(id_)) else id_[:8], reason=why
+            )
+            for id_, why in problems.items()
+            if why
+        )
+        return replace(latest, tasks=tuple(tasks[key] for key in sorted(tasks))), missing
+
+    async def _ask(self, node_id: str, asked: api.ReadUsageRequest, call: Call) -> api.ReadUsageResponse:
+        node = self._context.state.node(node_id)
+        if node is None or node.is_absent:
+            raise Unavailable(f"it is {node.status}" if node else "it has left the cluster")
+        # the node responds to this server, and not to the caller
+        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
+        async with asyncio.timeout(_NODE_S):
+            part: api.ReadUsageResponse = await self._to_node.forward(
+                asked, Call(api.USAGE_READ, server, target=node)
+            )
+        return part
+
+
+def _about(job: Job, window: Window) -> api.ReadUsageRequest:
+    return api.ReadUsageRequest(
+        id="",
+        namespace=job.namespace,
+        job_id=job.parent_id or job.id,
+        launch_id=job.id if job.parent_id else "",
+        created=job.create_index,
+        **window._asdict(),
+    )

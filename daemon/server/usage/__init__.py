@@ -1,0 +1,1 @@
+"""What a server makes of the usage histories of nodes."""

@@ -1,0 +1,84 @@
+"""Reads the counters that the usage history needs, with few system calls, because it does so for every task.
+
+Source: the kernel's cgroup-v1/memory, scheduler/sched-bwc and admin-guide/cgroup-v2.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+
+from plugins.driver import TaskStats
+
+_FILES = {
+    1: ("memory.stat", "memory.max_usage_in_bytes", "cpu.stat", "cpuacct.usage"),
+    2: ("memory.stat", "memory.peak", "cpu.stat"),
+}
+
+
+def read_file(path: str) -> bytes:
+    """A small file of the kernel; empty if it is gone or forbidden."""
+    try:
+        fd = os.open(path, os.O_RDONLY)
+        try:
+            return os.read(fd, 65536)
+        finally:
+            os.close(fd)
+    except OSError:
+        return b""
+
+
+def value_of(text: bytes, key: bytes) -> int:
+    """The number in the line that begins with `key`; 0 if there is none."""
+    at = (b"\n" + text).find(b"\n" + key)
+    return int(text[at + len(key) :].split(None, 1)[0]) if at >= 0 else 0
+
+
+class Sampler:
+    """The groups of one task. Its methods block."""
+
+    def __init__(self, version: int, dirs: Sequence[str]) -> None:
+        self._version = version
+        self._dirs = dirs
+        self._paths: list[str] = []
+
+    @classmethod
+    def of_container(cls, pid: int, container_id: str) -> Sampler:
+        """Only groups that are named after the container count: the pid may be one of another machine."""
+        dirs: dict[int, list[str]] = {1: [], 2: []}
+        for line in os.fsdecode(read_file(f"/proc/{pid}/cgroup")).splitlines():
+            _, controllers, path = line.split(":", 2)
+            above, found, below = path.partition(container_id)
+            if found:
+                group = f"/sys/fs/cgroup/{controllers}{above}{found}{below.partition('/')[0]}"
+                dirs[1 if controllers else 2].append(group)
+        return cls(1, dirs[1]) if dirs[1] else cls(2, dirs[2])
+
+    def read(self) -> TaskStats | None:
+        """None: there is no memory controller, or the task is gone. Shared memory counts as used, and not as cache."""
+        self._paths = self._paths or [
+            next(filter(os.path.exists, (f"{each}/{name}" for each in self._dirs)), "")
+            for name in _FILES[self._version]
+        ]
+        memory, peak, cpu, *total = map(read_file, self._paths)
+        if not memory:
+            self._paths = []  # a runtime may not have created the groups yet
+            return None
+        if self._version == 1:
+            keys = b"total_rss ", b"total_cache ", b"total_shmem "
+            cpu_ns, throttled_ns = int(total[0] or 0), value_of(cpu, b"throttled_time ")
+        else:
+            keys = b"anon ", b"file ", b"shmem "
+            cpu_ns, throttled_ns = (
+                1000 * value_of(cpu, b"usage_usec "),
+                1000 * value_of(cpu, b"throttled_usec "),
+            )
+        private, cache, shared = (value_of(memory, key) for key in keys)
+        return TaskStats(
+            timestamp_ns=0,
+            cpu_total_ns=cpu_ns,
+            cpu_throttled_ns=throttled_ns,
+            memory_rss_bytes=private + shared,
+            memory_cache_bytes=max(0, cache - shared),
+            memory_max_usage_bytes=int(peak or 0),
+        )
