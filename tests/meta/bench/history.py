@@ -30,7 +30,7 @@ def run(scale: float) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as directory:
         agent = Agent(Path(directory) / "agent", BOTH_ROLES + WITH_RAW_EXEC, dev=False).start()
         try:
-            return usage(agent, max(1, round(ALLOCS * scale)), 2 * MINUTE_S if scale >= 1 else MINUTE_S)
+            return usage(agent, max(1, round(ALLOCS * scale)), 3 * MINUTE_S if scale >= 1 else MINUTE_S)
         finally:
             agent.clean_up()
 
@@ -91,12 +91,16 @@ def _fill(file: UsageFile, keys: list[Key]) -> None:
 
 
 def _cpu_percent(agent: Agent, watch_s: int) -> float:
+    """Of the quietest minute. Each has the same readings and writes, but some also have other work of the agent."""
     assert agent.process is not None
     process = psutil.Process(agent.process.pid)
     time.sleep(30)  # sleep: the recovery of the tasks is not measured
-    before = sum(process.cpu_times()[:2])
-    time.sleep(watch_s)  # sleep: the time that is measured
-    return 100 * (sum(process.cpu_times()[:2]) - before) / watch_s
+    spent = []
+    for _ in range(watch_s // MINUTE_S):
+        before = sum(process.cpu_times()[:2])
+        time.sleep(MINUTE_S)  # sleep: the time that is measured
+        spent.append(sum(process.cpu_times()[:2]) - before)
+    return 100 * min(spent) / MINUTE_S
 
 
 def _command_ms(agent: Agent, words: str) -> float:
