@@ -19,7 +19,7 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     oom_killed: bool = False
     error: str = ""
     ended_mono_ns: int = 0
-    #: of a task that has failed: the most memory that it has used, page cache included; 0: not known.
+    #: the most memory that the task has used, page cache included; 0: not known.
     memory_peak_bytes: int = 0
 
     @property

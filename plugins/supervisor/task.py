@@ -301,6 +301,7 @@ class Task:
             self.report_timer.cancel()
         if self.layout is not None and (status["exit_code"] or status["signal"]):
             status["oom_killed"] = bool(status.get("oom_killed") or group.oom_kills(self.layout))
+        if self.layout is not None:
             status["memory_peak_bytes"] = group.memory_peak(self.layout)
         status["ended_mono_ns"] = time.monotonic_ns()
         self.save("ending", durable=True, exit=status)

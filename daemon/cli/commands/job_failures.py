@@ -8,6 +8,7 @@ import click
 
 from daemon.api.failures import JOB_FAILURES
 from daemon.cli import complete, resolve
+from daemon.cli.commands.usage import memory_curve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
@@ -41,6 +42,6 @@ def failures(session: Session, job: str, as_json: bool) -> None:
         f"seven days."
     )
     for each in found.failures:
-        console.lines(details(each, time.time_ns()))
+        console.lines([*details(each, time.time_ns()), *memory_curve(session, namespace, found.job_id, each)])
     if count and found.output_hidden:
         console.note("The output of tasks is not shown, because your token lacks read-logs.")

@@ -4,7 +4,7 @@ import { optional, path } from "./api.js";
 import { h } from "./dom.js";
 import { bytes, megahertz, MIB, number, plural, sentence, short, sum, tone } from "./format.js";
 import { deploymentActions, jobActions, revert, scale } from "./job_actions.js";
-import { failureCards, recentFailures } from "./failures.js";
+import { failureCards, readFailures, recentFailures } from "./failures.js";
 import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
 import { to } from "./page.js";
@@ -35,7 +35,7 @@ export async function job(page, name, tab) {
   let job, why, deployment, more;
   if (!(await optional(read("")))) {
     // the history outlasts its job; without one, this request shows why the job cannot be read
-    more = await read("/failures");
+    more = await readFailures(page, namespace, id, more);
     return () => [heading(id, { crumbs: [link(to.page("jobs"), "Jobs")], note: "This job was garbage collected." }), failureCards(more)];
   }
 
@@ -43,7 +43,7 @@ export async function job(page, name, tab) {
     [job, why, deployment] = await Promise.all([read(""), read("/why"), read("/deployment")]);
     if (tab === "versions") more = await read("/versions", { diffs: true });
     if (tab === "definition") more = await definition(page, job);
-    if (tab === "failures") more = await read("/failures");
+    if (tab === "failures") more = await readFailures(page, namespace, id, more);
     if (tab === "services") more = await read("/services", { all: true });
     if (!tab && launches(job)) more = await page.get("jobs", { namespace, prefix: `${id}/`, per_page: 50, reverse: true });
   }

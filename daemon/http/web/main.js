@@ -29,7 +29,7 @@ const ROUTES = [
   ["jobs/(.+@[^/]+)/edit", run],
   // Nomad's command line does not escape the slash in the id of a launched job
   ["jobs/(.+@[^/]+)(?:/([^/]+))?", job],
-  ["jobs/(.+?)(?:/(logs|failures|versions|definition|deployments|evaluations|services|allocations))?", job],
+  ["jobs/(.+?)(?:/(logs|failures|usage|versions|definition|deployments|evaluations|services|allocations))?", job],
   ["allocations", list("allocs", "Allocations")],
   ["allocations/([^/]+)(?:/(logs|fs|shell))?", allocation],
   ["deployments", list("deployments", "Deployments")],

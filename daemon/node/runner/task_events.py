@@ -117,7 +117,7 @@ def terminated(now_ns: int, result: ExitResult, stderr: str = "", memory_limit_m
             for word, mb in (("peak", result.memory_peak_bytes >> 20), ("limit", memory_limit_mb))
             if mb > 0
         ]
-    if result.memory_peak_bytes:
+    if result.memory_peak_bytes and not result.successful:
         details[MEMORY_PEAK] = str(result.memory_peak_bytes)
     if result.error:
         parts.append(result.error)

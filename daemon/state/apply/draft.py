@@ -51,9 +51,9 @@ class Draft(PlainDraft):
         self._jobs: dict[JobKey, tuple[Job | None, Job | None]] = {}
         self._evals: dict[str, tuple[Evaluation | None, Evaluation | None]] = {}
         self._allocs: dict[str, tuple[Allocation | None, Allocation | None]] = {}
-        #: job -> whether evaluations of it were collected by this entry.
         #: deleted allocations, with the ids of their top-level jobs.
         self._removed: list[tuple[str, Allocation]] = []
+        #: job -> whether evaluations of it were collected by this entry.
         self._touched: dict[JobKey, bool] = {}
         self._summary = SummaryDelta()
         self._deployments: dict[str, tuple[Deployment | None, Deployment | None]] = {}
