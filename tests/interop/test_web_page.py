@@ -6,6 +6,7 @@ import json
 import re
 import threading
 import time
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
@@ -80,6 +81,16 @@ def admin(agent, *words, stdin=None):
     at = 3 if words[0] == "acl" else 1 if words[0] == "ui" else 2
     token = ("-token", agent.token) if agent.token else ()
     return agent.run(*words[:at], *token, *words[at:], stdin=stdin).stdout
+
+
+def open_cluster(tmp_path, nodes):
+    cluster = LocalCluster(tmp_path / "cluster", nodes=nodes)
+    cluster.write()
+    cluster.write = lambda: None
+    for member in cluster.members.values():
+        with (member.place / "agent.hcl").open("a") as config:
+            config.write('\nhttp {\n access = "open"\n}\n')
+    return cluster
 
 
 def team_token(agent, rules=TEAM):
@@ -465,12 +476,7 @@ def test_a_cluster_without_access_names_the_settings(make_agent, page):
 
 
 def test_the_overview_says_that_a_server_has_failed(tmp_path, page):
-    cluster = LocalCluster(tmp_path / "cluster", nodes=0)
-    cluster.write()
-    cluster.write = lambda: None
-    for member in cluster.members.values():
-        with (member.place / "agent.hcl").open("a") as config:
-            config.write('\nhttp {\n access = "open"\n}\n')
+    cluster = open_cluster(tmp_path, 0)
     try:
         cluster.start()
         url = wait_for("the agent", lambda: cluster.run("ui", "-show-url").stdout.strip(), 60)
@@ -555,3 +561,52 @@ FUZZ = r"""async () => {
 def test_no_output_breaks_the_terminal(agent, page):
     page.goto(f"http://{agent.http}/ui/")
     assert page.evaluate(FUZZ) == 1000
+
+
+@pytest.mark.root
+@pytest.mark.runc
+def test_the_crashes_of_the_night_are_explained_after_a_collection_and_a_failover(tmp_path, page):
+    once = "restart { attempts = 0 }\nreschedule {\nattempts = 0\nunlimited = false\n}"
+    stories = {
+        "api": ("service", "exec tail /dev/zero", "out of memory"),
+        "nightly": ("batch", "exit 3", "exited with code 3"),
+    }
+    cluster = open_cluster(tmp_path, 1)
+    try:
+        cluster.start()
+        wait_for("the node", cluster.ready_nodes, 60)
+        for name, (type_, end, _) in stories.items():
+            args = json.dumps(["-c", f"echo last words of {name} >&2; sleep 5; {end}"])
+            text = service(name, type_=type_, driver="exec", memory=64, args=args, group=once)
+            if type_ == "batch":
+                text = text.replace('group "g"', 'periodic { crons = ["@yearly"] }\ngroup "g"')
+            (tmp_path / "job.hcl").write_text(text)
+            cluster.run("job", "run", "-detach", str(tmp_path / "job.hcl")).check_returncode()
+        cluster.run("job", "periodic", "force", "-detach", "nightly").check_returncode()
+        wait_for(
+            "both failures",
+            lambda: all(cluster.read("job", "failures", "-json", each) for each in stories),
+            60,
+        )
+        cluster.run("job", "stop", "-yes", "api").check_returncode()
+
+        def is_collected():
+            cluster.run("system", "gc")
+            ids = [cluster.read("job", "failures", "-json", each)[0]["AllocID"] for each in stories]
+            return not any(cluster.read("alloc", "status", "-json", each) for each in ids)
+
+        wait_for("the collection", is_collected, 60)
+        peers = cluster.run("operator", "raft", "list-peers").stdout
+        leader = re.search(r"(server\d).*leader", peers)[1]
+        cluster.servers[leader].kill()
+        other = min(cluster.servers.keys() - {leader})
+        for name, (_, _, cause) in stories.items():
+            ask = partial(cluster.run, "job", "failures", name, server=other)
+            wait_for("the curve", lambda ask=ask: "MiB ┤" in ask().stdout, 90, lambda ask=ask: str(ask()))
+            assert cause in ask().stdout and f"last words of {name}" in ask().stdout
+            page.goto(f"http://{cluster.servers[other].address}:4646/ui/jobs/{name}@default/failures")
+            shows(page, cause)
+            shows(page, f"last words of {name}", "pre.output")
+            shows(page, "MiB", ".history")
+    finally:
+        cluster.stop()

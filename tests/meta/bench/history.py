@@ -1,7 +1,8 @@
-"""history: what the usage history costs a node, and how long a chart takes."""
+"""history: what the histories of usage and failures cost, and how long a chart and a list of jobs take."""
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 import statistics
 import tempfile
@@ -9,16 +10,28 @@ import time
 from contextlib import closing
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import psutil
+from msgspec.msgpack import encode
 
+from daemon.api import catalog as api
+from daemon.model.enums import ClientStatus
+from daemon.model.tasks import TaskState
 from daemon.model.usage import HISTORY_S, KEPT_S, MINUTE_S, QUARTER_S, Bucket
+from daemon.node.runner import task_events
 from daemon.node.usage.core import Key, Unwritten
 from daemon.node.usage.file import UsageFile
+from daemon.state.allocs.task_packing import pack_states
+from daemon.state.commands import AllocClientUpdate, ClientUpdate
+from plugins.driver import ExitResult
+from tests.meta.bench.list import COUNT, make_job, make_nodes, median_ms
+from tests.meta.bench.placing import cluster, placed, register_jobs, register_nodes
 from tests.meta.bench.report import Figure
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
+from tests.support.state_factory import uid
 
 JOBS, ALLOCS = 5, 100
 #: more than a job keeps: while it has its first version, a chart begins there.
@@ -30,9 +43,54 @@ def run(scale: float) -> list[Figure]:
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as directory:
         agent = Agent(Path(directory) / "agent", BOTH_ROLES + WITH_RAW_EXEC, dev=False).start()
         try:
-            return usage(agent, max(1, round(ALLOCS * scale)), 3 * MINUTE_S if scale >= 1 else MINUTE_S)
+            figures = usage(agent, max(1, round(ALLOCS * scale)), 3 * MINUTE_S if scale >= 1 else MINUTE_S)
         finally:
             agent.clean_up()
+    return [
+        *figures,
+        crash_loop(max(1, round(10_000 * scale))),
+        asyncio.run(job_page(max(1, round(1000 * scale)))),
+    ]
+
+
+def crash_loop(tasks: int) -> Figure:
+    """The servers derive the failures from the nodes' reports, so only the memory details are new in the log."""
+
+    def size(peak_mb: int, **result: Any) -> int:
+        now, total = time.time_ns(), 0
+        for number in range(tasks):
+            exited = ExitResult(memory_peak_bytes=peak_mb << 20, **result)
+            run = (
+                task_events.started(now),
+                task_events.terminated(now, exited, "error: cannot connect to the database", peak_mb),
+                task_events.restarting(now, 15 * 10**9, "Restart within policy"),
+            )
+            states = pack_states({"server": TaskState(events=run * 3, restarts=3)})
+            update = ClientUpdate(
+                alloc_id=uid(number), client_status=ClientStatus.RUNNING, task_states=states
+            )
+            total += len(encode(AllocClientUpdate(time_ns=now, node_id=uid(0), updates=(update,))))
+        return total
+
+    def growth(**result: Any) -> float:
+        return 100 * (size(256, **result) / size(0, **result) - 1)
+
+    return Figure("failures in the log", growth(exit_code=1), "% more", "less",
+                  f"the encoded log entries of {tasks:,} crashing tasks, with and without the memory details",
+                  "a running server", {"OOM kills": growth(signal=9, oom_killed=True)})  # fmt: skip
+
+
+async def job_page(jobs: int) -> Figure:
+    """From a real server."""
+    async with cluster(1) as running:
+        await register_nodes(running.client, make_nodes(jobs / 10_000))
+        await register_jobs(running.client, [make_job(n) for n in range(jobs)])
+        await placed(running.client, jobs * COUNT, 300)
+        await running.quiet()
+        taken = await median_ms(lambda: running.client.call(api.JOB_LIST, api.JobListRequest(per_page=jobs)))
+    return Figure(
+        "jobs with health", taken, "ms", "less", f"a page of {jobs:,} jobs, from request to decoded response"
+    )
 
 
 def usage(agent: Agent, allocs: int, watch_s: int) -> list[Figure]:
