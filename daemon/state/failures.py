@@ -69,7 +69,7 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
     """The failures among the events that the stored task states lack."""
     stored, day_ns = unpack_states(tables.allocs.packed_states(alloc.id)), tables.calendar.day_ns
     for name, state in unpack_states(states).items():
-        known = {(each.type, each.time_ns) for each in stored[name].events} if name in stored else set()
+        known = _known(stored[name].events, state.events) if name in stored else ()
         begin = 0
         for at, event in enumerate(state.events):
             if event.type != EventType.TERMINATED and event.type not in START_FAILURES:
@@ -98,6 +98,22 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
                 memory_limit_bytes=min(limit, 2**62),
                 output=event.details.get(STDERR, "")[-_OUTPUT_CHARS:],
             )
+
+
+def _known(stored: Sequence[TaskEvent], reported: Sequence[TaskEvent]) -> set[tuple[str, int]]:
+    """The types and times of the reported events that are stored already.
+
+    The times of each report may have been converted to the cluster's clock with another offset. Events are then
+    recognised by the intervals between them.
+    """
+    keys: list[tuple[str, int]] = [(each.type, each.time_ns) for each in reported]
+    if same := set(keys).intersection((each.type, each.time_ns) for each in stored):
+        return same
+    for count in range(min(len(stored), len(reported)), 0, -1):
+        pairs = list(zip(stored[-count:], reported, strict=False))
+        if all(a.type == b.type for a, b in pairs) and len({a.time_ns - b.time_ns for a, b in pairs}) == 1:
+            return set(keys[:count])
+    return set()
 
 
 def _why(

@@ -604,6 +604,7 @@ def test_the_crashes_of_the_night_are_explained_after_a_collection_and_a_failove
             ask = partial(cluster.run, "job", "failures", name, server=other)
             wait_for("the curve", lambda ask=ask: "MiB ┤" in ask().stdout, 90, lambda ask=ask: str(ask()))
             assert cause in ask().stdout and f"last words of {name}" in ask().stdout
+            assert [each["Count"] for each in json.loads(ask("-json").stdout)] == [1]
             page.goto(f"http://{cluster.servers[other].address}:4646/ui/jobs/{name}@default/failures")
             shows(page, cause)
             shows(page, f"last words of {name}", "pre.output")

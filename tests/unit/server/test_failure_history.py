@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
@@ -139,3 +140,18 @@ def test_the_stored_health_is_always_the_computed_one(seed):
             assert index.of(job.key, job) == health_of(
                 state, job, counts_of(state, job, state.summary(*job.key), state.time_ns)
             )
+
+
+@pytest.mark.parametrize("shifts", [(0, 0, 0), (3, 1, 7), (0, 500, -20)])
+def test_a_failure_counts_once_however_the_times_of_each_report_are_converted(shifts):
+    world = Placed()
+    events = [
+        e.started(100),
+        ended(150, exit_code=1),
+        e.restarting(151, 0, ""),
+        e.started(170),
+        ended(230, exit_code=1),
+    ]
+    for shift, part, count in zip(shifts, (events[:3], events[:4], events[1:]), (1, 1, 2), strict=True):
+        world.report(*(replace(each, time_ns=each.time_ns + shift) for each in part))
+        assert [each.count for each in world.history()] == [count]
