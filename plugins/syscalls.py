@@ -29,10 +29,12 @@ _SPLICE_F_NONBLOCK = 2
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 _PR_SET_NO_NEW_PRIVS = 38
+_PR_SET_KEEPCAPS, _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 8, 47, 2
+_CAP_NET_BIND_SERVICE, _CAPABILITY_VERSION_3 = 10, 0x20080522
 
 _libc = ctypes.CDLL(None, use_errno=True)
 # resolved now: `die_with_parent` runs between fork and exec, where the dynamic linker's lock may be held
-_libc_prctl = _libc.prctl
+_libc_prctl, _libc_capset = _libc.prctl, _libc.capset
 
 
 def _checked(result: int, path: str | None = None) -> int:
@@ -46,8 +48,8 @@ def _syscall(*words: int) -> int:
     return _checked(_libc.syscall(*map(ctypes.c_long, words)))
 
 
-def _prctl(option: int, value: int) -> None:
-    _checked(_libc_prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))))
+def _prctl(option: int, value: int, second: int = 0) -> None:
+    _checked(_libc_prctl(option, *map(ctypes.c_ulong, (value, second, 0, 0))))
 
 
 def pidfd_open(pid: int) -> int:
@@ -109,6 +111,18 @@ def die_with_parent(number: int = signal.SIGKILL) -> None:
 def forbid_new_privileges() -> None:
     """Make set-user-ID bits and file capabilities ineffective for this process and its descendants."""
     _prctl(_PR_SET_NO_NEW_PRIVS, 1)
+
+
+def become_listener(uid: int) -> None:
+    """Change from root to this user and group, and keep only the right to bind low ports, also across exec."""
+    _prctl(_PR_SET_KEEPCAPS, 1)
+    os.setgroups([])
+    os.setgid(uid)
+    os.setuid(uid)
+    # the effective, permitted and inheritable sets, and then their upper halves
+    sets = (ctypes.c_uint32 * 6)(*[1 << _CAP_NET_BIND_SERVICE] * 3)
+    _checked(_libc_capset((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3), sets))
+    _prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, _CAP_NET_BIND_SERVICE)
 
 
 def landlock_version() -> int:

@@ -24,6 +24,7 @@ BUNDLED = {
     "python=3.13": ("python", "python3", "python3.13"),
     "pip": (),
     "restic": ("restic",),
+    "caddy": ("caddy",),
 }
 #: dependencies of Python that only compilers, windows and its interactive prompt need; and GCC's runtime, which
 #: every distribution has.

@@ -22,6 +22,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
     from daemon.server.config import ServerConfig
 
     return ServerConfig(
+        dev=config.dev,
         data_dir=None if config.dev else data_dir / "server",
         region=config.region,
         name=config.name,

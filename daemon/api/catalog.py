@@ -24,6 +24,7 @@ from daemon.api.events import *
 from daemon.api.failures import *
 from daemon.api.gossip import *
 from daemon.api.https import *
+from daemon.api.ingress import *
 from daemon.api.job_list import *
 from daemon.api.jobs import *
 from daemon.api.joining import *

@@ -17,6 +17,7 @@ class JoinTokenCreateRequest(Write, frozen=True, kw_only=True):
     node_pool: str = "default"
     ttl_ns: int = 3600 * NS_PER_S
     max_uses: int = 0
+    ingress: bool = False
 
 
 class JoinTokenResponse(Answer, frozen=True, kw_only=True):
@@ -66,6 +67,7 @@ class JoinOffer(Answer, frozen=True, kw_only=True):
     datacenter: str
     feature_level: int
     wall_ns: int
+    ingress: bool = False
     servers: tuple[ServerPortList, ...] = ()
     #: the request's listeners that the leader has not reached, with the reasons.
     unreachable: dict[str, str] = {}

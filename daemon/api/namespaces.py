@@ -16,7 +16,7 @@ class NamespacePutRequest(Write, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = {"keeps_restricted": 3}
 
     spec: Namespace
-    #: the client does not know `restricted`, so its stored value stays, and that of `max_priority` unless one is given.
+    #: the client does not know `restricted`, so its stored value stays, as do encamp's other fields if unset.
     keeps_restricted: bool = False
 
 

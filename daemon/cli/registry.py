@@ -142,6 +142,17 @@ TABLE: tuple[Entry, ...] = (
     *plain_commands(
         "backup-target", "a backup target", "backup targets", "Manage the storage locations of backups."
     ),
+    Entry("route", "", "Inspect the host names under which services get HTTPS."),
+    Entry("route list", "ingress:list_", "List the routes."),
+    Entry("route status", "ingress:route_status", "Show why a host name does not work."),
+    Entry("route usage", "ingress:usage", "Chart the requests, errors and latency of a route."),
+    Entry("route retry", "ingress:retry", "Try to get a certificate now."),
+    Entry("ingress", "", "Manage the nodes and certificates that serve routes."),
+    Entry("ingress status", "ingress:status", "Show the ingress nodes and the ACME account."),
+    Entry("ingress approve", "ingress:approve", "Let a node serve routes, or revoke that."),
+    Entry("ingress acme", "ingress:acme", "Get certificates from Let's Encrypt or another authority."),
+    Entry("ingress ui", "ingress:ui", "Give the web UI a host name."),
+    Entry("ingress ca", "ingress:ca", "Print the root certificate for routes."),
     Entry("alerts", "", "List what is wrong now, and silence notifications."),
     Entry("alerts list", "alerts:list_", "List the alerts and silences. This is the default."),
     Entry("alerts silence", "alerts:silence", "Mute some alerts for a time."),

@@ -17,6 +17,7 @@ from daemon.config.settings import (
     ArtifactSettings,
     ClientSettings,
     HostNetworkSettings,
+    IngressNodeSettings,
     Ports,
     ServerSettings,
     TlsSettings,
@@ -287,10 +288,23 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     for name, network in client.host_networks.items():
         _check_host_network(name, network, need)
     _check_artifact(client.artifact, need)
+    _check_ingress(client.ingress, need)
     for address in client.servers:
         host, _, port = address.rpartition(":")
         good = bool(host or port) and (not host or (port.isdigit() and 0 < int(port) < 65536))
         need(good, "client.servers", f'"{address}" is not an address such as 127.0.0.1:4647')
+
+
+def _check_ingress(ingress: IngressNodeSettings, need: Need) -> None:
+    for key in ("http_port", "https_port"):
+        need(0 < getattr(ingress, key) < 65536, f"client.ingress.{key}", f"{key} must be between 1 and 65535")
+    need(ingress.http_port != ingress.https_port, "client.ingress.https_port", "the two ports must differ")
+    need(
+        not ingress.address or bool(parse_ip(ingress.address)),
+        "client.ingress.address",
+        "address must be an IP address",
+    )
+    need(0 < ingress.uid < 2**31, "client.ingress.uid", "uid must be that of a user other than root")
 
 
 def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:

@@ -152,6 +152,17 @@ class HostNetworkSettings(Settings, frozen=True, kw_only=True):
     reserved_ports: tuple[int, ...] = ()
 
 
+class IngressNodeSettings(Settings, frozen=True, kw_only=True):
+    """How a node serves the routes of services."""
+
+    enabled: bool = False
+    address: str = ""
+    http_port: int = 80
+    https_port: int = 443
+    caddy: str = "caddy"
+    uid: int = 79999
+
+
 class ArtifactSettings(Settings, frozen=True, kw_only=True):
     """Limits for the artifacts of tasks."""
 
@@ -178,6 +189,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     host_volumes: dict[str, HostVolumeSettings] = {}
     host_networks: dict[str, HostNetworkSettings] = {}
     artifact: ArtifactSettings = ArtifactSettings()
+    ingress: IngressNodeSettings = IngressNodeSettings()
     gc_interval_s: float = 60.0
     gc_disk_usage_threshold: float = 80.0
     gc_inode_usage_threshold: float = 70.0

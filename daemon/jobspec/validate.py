@@ -20,6 +20,7 @@ from daemon.jobspec.rules.launches import check_launches
 from daemon.jobspec.rules.multiregion import check_multiregion
 from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
+from daemon.jobspec.rules.routes import check_job_routes
 from daemon.jobspec.support import MESSAGE
 from daemon.model.base import encode
 from daemon.model.enums import JobType
@@ -97,6 +98,7 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     check_preferences(job, report)
     check_launches(job, report)
     check_dependencies(job, report)
+    check_job_routes(job, report)
     if job.colocate and job.type in (JobType.SYSTEM, JobType.SYSBATCH):
         report.error("colocate", f"a {job.type} job runs on all nodes", "remove colocate")
     if job.multiregion is not None:

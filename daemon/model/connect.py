@@ -4,6 +4,8 @@ from daemon.model.base import Wire
 
 #: the catalog lists under this suffix where a service accepts connections from the mesh.
 PROXY_SUFFIX = "-sidecar-proxy"
+#: the name of the certificate authority.
+AUTHORITY = "connect"
 LOOPBACK = "127.0.0.1"
 
 

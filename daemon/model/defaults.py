@@ -13,8 +13,19 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import HOUR, SECOND, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.resources import Port
+from daemon.model.route import PORT_PREFIX
 from daemon.model.service import Check, Service
 
+#: the ingress nodes need a moment to learn that an instance stops, and must not use one before it listens.
+_ROUTE_DELAY_NS = 3 * SECOND
+_ROUTE_CHECK = Check(
+    type="tcp",
+    interval_ns=5 * SECOND,
+    timeout_ns=3 * SECOND,
+    start_period_ns=60 * SECOND,
+    start_interval_ns=SECOND,
+    failures_before_critical=3,
+)
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
 
 
@@ -66,11 +77,17 @@ def _group(job: Job, group: TaskGroup) -> TaskGroup:
     group = msgspec.structs.replace(
         group,
         update=update,
+        shutdown_delay_ns=_delay_ns(group),
         reschedule_policy=group.reschedule_policy or default_reschedule(job.type),
         tasks=tuple(_task(job, group, task) for task in group.tasks),
         services=tuple(_service(job, group, "", service) for service in group.services),
     )
-    return _with_proxy_ports(group) if group.services and group.networks else group
+    return _with_proxy_ports(group) if group.networks and group.all_services else group
+
+
+def _delay_ns(owner: TaskGroup | Task) -> int:
+    is_routed = owner.services and any(each.routes for each in owner.services)
+    return owner.shutdown_delay_ns or (_ROUTE_DELAY_NS if is_routed else 0)
 
 
 def _with_proxy_ports(group: TaskGroup) -> TaskGroup:
@@ -82,6 +99,8 @@ def _with_proxy_ports(group: TaskGroup) -> TaskGroup:
         for name, connect in group.connects
         if connect.sidecar_service is None or not connect.sidecar_service.port
     )
+    if network.is_own:
+        labels |= dict.fromkeys(PORT_PREFIX + label for _, _, label in group.routed)
     if not (
         added := [Port(label=label, to=-1 if network.is_own else 0) for label in labels if label not in taken]
     ):
@@ -95,7 +114,9 @@ def _task(job: Job, group: TaskGroup, task: Task) -> Task:
     if signal == task.kill_signal and not task.services:
         return task
     services = tuple(_service(job, group, task.name, service) for service in task.services)
-    return msgspec.structs.replace(task, kill_signal=signal, services=services)
+    return msgspec.structs.replace(
+        task, kill_signal=signal, services=services, shutdown_delay_ns=_delay_ns(task)
+    )
 
 
 def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service:
@@ -105,6 +126,18 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
     base = "-".join((*own[:2], task or "group"))
     for target, value in (("JOB", own[0]), ("TASKGROUP", own[1]), ("TASK", task or "group"), ("BASE", base)):
         name = name.replace(f"${{{target}}}", value)
+    if service.routes:
+        routes = (
+            msgspec.structs.replace(
+                each,
+                host=each.host.lower(),
+                path=each.path.rstrip("/") or "/",
+                redirect_from=tuple(map(str.lower, each.redirect_from)),
+            )
+            for each in service.routes
+        )
+        default = (_ROUTE_CHECK,) if service.port_label else ()
+        service = msgspec.structs.replace(service, routes=tuple(routes), checks=service.checks or default)
     checks = tuple(_check(check, name) for check in service.checks)
     return msgspec.structs.replace(service, name=name, checks=checks)
 

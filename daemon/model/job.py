@@ -28,6 +28,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import Network, Resources
+from daemon.model.route import PORT_PREFIX, Claim
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Template
@@ -261,6 +262,24 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         return tuple((each.name, each.connect) for each in self.services if each.connect is not None)
 
     @property
+    def routed(self) -> list[tuple[str, Service, str]]:
+        """The services that have routes, between their task and their port as the group names it."""
+        found = (
+            [("", each, each.port_label) for each in self.services if each.routes] if self.services else []
+        )
+        for task in self.tasks:
+            for each in task.services:
+                if each.routes:
+                    found.append((task.name, each, task.port_labels.get(each.port_label, each.port_label)))
+        return found
+
+    @property
+    def route_ports(self) -> list[str]:
+        """The ports at which the node's proxy accepts the ingress nodes."""
+        ports = (port for network in self.networks if network.is_own for port in network.dynamic_ports)
+        return [port.label for port in ports if port.label.startswith(PORT_PREFIX)]
+
+    @property
     def has_storage(self) -> bool:
         """True when volumes or host paths can limit its nodes."""
         return bool(self.volumes) or self.sticky_node or self.keep_anonymous_volumes
@@ -396,6 +415,17 @@ class Job(Wire, frozen=True, kw_only=True):
     def has_dependencies(self) -> bool:
         """True when any group waits for something."""
         return bool(self.depends_on) or any(group.depends_on for group in self.task_groups)
+
+    @property
+    def claims(self) -> list[Claim]:
+        """The requests that its routes ask for."""
+        return [
+            claim
+            for group in self.task_groups
+            for task, service, _ in group.routed
+            for route in service.routes
+            for claim in Claim(route, *self.key, group.name, task, service.name).with_redirects()
+        ]
 
     def ends(self, group: TaskGroup) -> bool:
         """Whether the allocations of one of its groups are meant to complete."""

@@ -30,6 +30,8 @@ class JoinToken(Wire, frozen=True, kw_only=True):
     max_uses: int = 0
     uses: int = 0
     revoked: bool = False
+    #: its machines become approved ingress nodes.
+    ingress: bool = False
     created_by: str = ""
     #: the keys with which servers have used it, so that a repeated request counts once. Nodes' keys are enrolled.
     server_keys: tuple[str, ...] = ()

@@ -48,7 +48,7 @@ class Namespace(Wire, frozen=True, kw_only=True):
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("quota", "capabilities", "node_pool_configuration", "restricted"), 3
-    ) | {"max_priority": 4}
+    ) | {"max_priority": 4, "route_hosts": 4}
 
     name: str
     description: str = ""
@@ -61,6 +61,8 @@ class Namespace(Wire, frozen=True, kw_only=True):
     restricted: bool = False
     #: the highest priority of its jobs; 0: RESTRICTED_PRIORITY_MAX if it is restricted, and otherwise any.
     max_priority: int = 0
+    #: patterns of the host names of its routes; (): none if it is restricted, and otherwise any.
+    route_hosts: tuple[str, ...] = ()
     create_index: int = 0
     modify_index: int = 0
 
@@ -73,6 +75,11 @@ class Namespace(Wire, frozen=True, kw_only=True):
     def priority_limit(self) -> int:
         """The highest priority that its jobs may have; 0: any."""
         return self.max_priority or (RESTRICTED_PRIORITY_MAX if self.restricted else 0)
+
+    def may_route(self, host: str) -> bool:
+        return (
+            any(matches(each, host) for each in self.route_hosts) if self.route_hosts else not self.restricted
+        )
 
     def may_use(self, pool: str) -> bool:
         """Whether its jobs and volumes may ask for the node pool."""

@@ -7,6 +7,7 @@ from typing import ClassVar
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
 from daemon.model.errors import InvalidInput
+from daemon.model.route import Route
 
 #: address modes that mean an address in the allocation's own network.
 ALLOC_MODES = ("alloc", "alloc_ipv6")
@@ -87,7 +88,7 @@ class Check(Wire, frozen=True, kw_only=True):
 class Service(Wire, frozen=True, kw_only=True):
     """A name under which other programs find an address and a port of the allocation."""
 
-    newer: ClassVar[dict[str, int]] = {"connect": 3, "alias": 4, "alias_tags": 4}
+    newer: ClassVar[dict[str, int]] = {"connect": 3, "alias": 4, "alias_tags": 4, "routes": 4}
 
     name: str = ""
     #: a label or a number; "": none.
@@ -110,6 +111,8 @@ class Service(Wire, frozen=True, kw_only=True):
     #: not in Nomad: a second name, which counts while no other job registers it.
     alias: str = ""
     alias_tags: tuple[str, ...] = ()
+    #: not in Nomad.
+    routes: tuple[Route, ...] = ()
 
 
 class Health(StrEnum):

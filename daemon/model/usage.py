@@ -68,3 +68,8 @@ class FormerNodes(Wire, frozen=True, kw_only=True):
     job_id: str
     #: node id -> a time of day by which the last of them had ended.
     nodes: dict[str, int] = {}
+
+
+def route_series(route_id: str) -> str:
+    """What stands for the job in the history of a route's requests. No job has a space in its id."""
+    return f"route {route_id}"

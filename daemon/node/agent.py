@@ -67,6 +67,7 @@ from plugins.fingerprint.base import Fingerprinter
 
 if TYPE_CHECKING:
     from daemon.node.connect.mesh import Mesh
+    from daemon.node.ingress import NodeIngress
 
 log = logging.getLogger("encamp.node")
 
@@ -121,6 +122,7 @@ class NodeAgent:
         self._has_parts = False
         self._consul: ConsulFront | None = None
         self._mesh: Mesh | None = None
+        self.ingress: NodeIngress | None = None
         #: set after a server has accepted the registration and a heartbeat.
         self.ready = asyncio.Event()
         #: handlers of the methods that a node serves, by name.
@@ -193,6 +195,7 @@ class NodeAgent:
             self._consul.open(self._lookup, self._machine.networks, self._view().host_ip)
             self._consul.follow_drivers(self.node.attributes)
             self._loops.keep("consul", self._consul.run)
+        self._start_ingress()
         await self._restore()
         self._csi.restore(mounts)
         await self._space.start()
@@ -302,6 +305,16 @@ class NodeAgent:
             serve_api=self._serve_api,
         )
 
+    def _start_ingress(self) -> None:
+        settings, directory = self.config.client.ingress, self.config.state_path / "ingress"
+        # if it is no longer enabled, the process of an earlier agent must be stopped
+        if settings.enabled or directory.exists():
+            from daemon.node.ingress import NodeIngress
+
+            self.ingress = NodeIngress(directory, settings, self.identity, self._server, self.usage.add)
+            self._loops.keep("routes", self.ingress.watch)
+            self._loops.keep("ingress", self.ingress.keep_process)
+
     def _use_mesh(self) -> Mesh:
         if self._mesh is None:
             from daemon.node.connect.mesh import Mesh
@@ -406,6 +419,8 @@ class NodeAgent:
         await self._vaults.scope.close()
         if self._mesh is not None:
             await self._mesh.close()
+        if self.ingress is not None:
+            await self.ingress.close(stop_serving=kill_tasks)
         await self._devices.close()
         if self._has_parts:
             await self._drivers.close(end_supervisor=kill_tasks)

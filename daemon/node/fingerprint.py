@@ -200,6 +200,8 @@ def make_node(
     attributes[ATTRIBUTE] = str(LEVEL)
     resources, kept = fingerprints.resources(config, devices), config.client.reserved
     attributes["cpu.usablecompute"] = str(max(0, resources.cpu_shares - kept.cpu))
+    ingress = config.client.ingress
+    own_ports = (ingress.http_port, ingress.https_port) if ingress.enabled and not config.dev else ()
     volumes = {
         name: HostVolume(name=name, path=volume.path, read_only=volume.read_only)
         for name, volume in sorted(config.client.host_volumes.items())
@@ -221,7 +223,7 @@ def make_node(
             memory_mb=kept.memory_mb,
             disk_mb=kept.disk_mb,
             cores=kept.cores,
-            ports=kept.ports,
+            ports=tuple(sorted({*kept.ports, *own_ports})),
         ),
         node_max_allocs=config.client.node_max_allocs,
         status=NodeStatus.INITIALIZING,

@@ -18,10 +18,11 @@ from typing import TypeVar
 
 from daemon.model.connect import LOOPBACK, Traffic
 from daemon.model.intention import parts
+from daemon.model.route import INGRESS_IDENTITY
 from daemon.proxy import sockets, tls
 from daemon.proxy.relay import ByteCount, relay
 from daemon.proxy.routes import Routes
-from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Outbound
+from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Outbound, Routed
 
 log = logging.getLogger("encamp.proxy")
 S = TypeVar("S", bound=socket.socket)
@@ -116,12 +117,16 @@ class Connections:
 
     async def _inbound(self, listener: Inbound, client: socket.socket, owned: ExitStack) -> None:
         source, destination, sock = UNKNOWN, listener.services[0], None
+        # Caddy speaks plain TLS, without the byte of the answer
+        is_route = isinstance(listener, Routed)
         try:
             context = self._routes.contexts.of(destination, is_server=True)
             sock = owned.enter_context(tls.wrap(context, client))
             async with asyncio.timeout(HANDSHAKE_S):
                 source, destination = await self._routes.contexts.accept(sock, listener.services)
-            if not self._routes.allows(source, destination):
+            if is_route != (source == INGRESS_IDENTITY) or not (
+                is_route or self._routes.allows(source, destination)
+            ):
                 raise Denied
             if listener.local is not None:
                 server = owned.enter_context(await _connect(self._network, listener.local))
@@ -130,14 +135,17 @@ class Connections:
                 server = owned.enter_context(
                     await self._first(instances, lambda each: _connect(self._node, each))
                 )
-            # one byte always fits into the buffer of a new connection
-            sock.send(ACCEPTED)
+            if not is_route:
+                # one byte always fits into the buffer of a new connection
+                sock.send(ACCEPTED)
         except Denied:
             self._counted("inbound", source, destination).denied += 1
             _refuse(sock, DENIED)
         except OSError as error:
-            self._failed(self._counted("inbound", source, destination), destination, error)
-            _refuse(sock, UNAVAILABLE if source != UNKNOWN else b"")
+            # the ingress nodes probe this port without a handshake
+            if not is_route or source != UNKNOWN or isinstance(error, ssl.SSLCertVerificationError):
+                self._failed(self._counted("inbound", source, destination), destination, error)
+            _refuse(sock, b"" if is_route or source == UNKNOWN else UNAVAILABLE)
         else:
             await _relay(sock, server, self._counted("inbound", source, destination))
 

@@ -14,7 +14,7 @@ from daemon.model.intention import Intention
 TABLE, SOCKET, LOCK, LOG = "table", "proxy.sock", "proxy.lock", "proxy.log"
 #: requests on the socket, which are one byte each. The answer is a `Report`, and ends with the connection.
 #: RELOAD comes with the descriptor of a file in memory that holds the table; older proxies read TABLE instead.
-RELOAD, STATS = b"r", b"s"
+RELOAD, STATS, STATUS = b"r", b"s", b"?"
 
 
 class Endpoint(Wire, frozen=True, kw_only=True):
@@ -48,6 +48,10 @@ class Inbound(Wire, frozen=True, kw_only=True, tag=True):
     local: Endpoint | None = None
 
 
+class Routed(Inbound, frozen=True, kw_only=True, tag=True):
+    """Accepts only the ingress nodes. An older proxy cannot read this, so it exits, and the agent starts a new one."""
+
+
 class Exposed(Wire, frozen=True, kw_only=True, tag=True):
     """Accepts plain HTTP requests for a few paths."""
 
@@ -57,7 +61,7 @@ class Exposed(Wire, frozen=True, kw_only=True, tag=True):
     paths: dict[str, int]
 
 
-Listener = Outbound | Inbound | Exposed
+Listener = Outbound | Inbound | Routed | Exposed
 
 
 class Member(Wire, frozen=True, kw_only=True):
@@ -102,6 +106,10 @@ class Table(Wire, frozen=True, kw_only=True):
     intentions: dict[str, tuple[Intention, ...]] = {}
     #: log index of the roots and intentions.
     index: int = 0
+
+    @property
+    def is_needed(self) -> bool:
+        return bool(self.members)
 
 
 class Report(Wire, frozen=True, kw_only=True):

@@ -54,6 +54,8 @@ class Contexts:
         if is_server:
             # a resumed session would skip the check of the certificate
             context.num_tickets = 0
+            # only Caddy offers these, and h2 only for a service that speaks it
+            context.set_alpn_protocols(["h2", "http/1.1"])
             context.sni_callback = self._choose
             context.load_verify_locations(cadata=roots)
         with os.fdopen(memfd_create("certificate"), "w") as file:

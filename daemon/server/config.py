@@ -32,6 +32,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
 class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that the server role gets from the agent's configuration."""
 
+    dev: bool = False
     #: None: keep nothing on disk (-dev).
     data_dir: Path | None
     region: str = "global"

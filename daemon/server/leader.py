@@ -33,6 +33,8 @@ from daemon.server.deployments.rolling_restart import RollingRestarts
 from daemon.server.drain.controller import DrainController
 from daemon.server.gc.controller import GcController
 from daemon.server.gc.rules import Ages
+from daemon.server.ingress.certificates import AskAcme, CertificateController
+from daemon.server.ingress.routes import RouteController
 from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion.controller import RolloutController
@@ -71,6 +73,8 @@ class Leader:
         tokens: TokenStore,
         examine: Examine,
         deliveries: Deliveries,
+        routes: RouteController,
+        acme: AskAcme,
     ) -> None:
         self._context = context
         self._log = log_
@@ -88,7 +92,9 @@ class Leader:
         repositories = Repositories(context, tokens)
         self.volumes = add(VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet))
         add(StateBackups(context, repositories, encrypter))
-        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine))
+        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine, routes))
+        self.routes = add(routes)
+        self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
         add(DrainController(context))
         add(DeploymentController(context))

@@ -10,6 +10,7 @@ from daemon.server.alerts.sender import Send, send
 from daemon.server.clock import Clock
 from daemon.server.cluster.peers import Resolve, as_they_are
 from daemon.server.context import Ids
+from daemon.server.ingress.certificates import AskAcme, ask_acme
 from daemon.server.variables.tokens import new_signing_key
 
 if TYPE_CHECKING:
@@ -52,3 +53,5 @@ class ServerPorts:
     signing_key: Callable[[], tuple[bytes, str]] = new_signing_key
     #: sends a notification.
     notify: Send = send
+    #: talks to an ACME certificate authority.
+    acme: AskAcme = ask_acme

@@ -52,6 +52,7 @@ from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.ingress.routes import RouteController
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.grace import GracePeriod
@@ -297,6 +298,8 @@ class Server:
             encrypter=self.encrypter,
             tokens=self.tokens,
             examine=self._diagnosis.examine,
+            routes=RouteController(self.context, self.config, self.encrypter, self.acl.of_task),
+            acme=self.ports.acme,
             deliveries=Deliveries(
                 self.context, self.encrypter, self.ports.notify, partial(self._ui_url, log_)
             ),

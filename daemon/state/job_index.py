@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.job import Job
+from daemon.model.route import Claim
 
 JobKey = tuple[str, str]
 
@@ -83,10 +84,17 @@ class JobIndex:
         self._orphans: set[JobKey] = set()
         #: jobs that must be evaluated when any node joins or leaves.
         self.system: dict[JobKey, None] = {}
+        #: the jobs that have routes, and those of each host name.
+        self.claims: dict[JobKey, list[Claim]] = {}
+        self.hosts: dict[str, set[JobKey]] = {}
 
     def changed(self, before: Job | None, after: Job | None) -> None:
         """A job was created (no `before`), replaced, or removed (no `after`). Its parent never changes."""
         job = after or before
+        if job is not None and (
+            before is None or after is None or before.task_groups is not after.task_groups
+        ):
+            self._set_claims(job.key, after.claims if after is not None else [])
         if after is not None and after.type == JobType.SYSTEM:
             self.system[after.key] = None
         elif before is not None and before.type == JobType.SYSTEM:
@@ -105,6 +113,15 @@ class JobIndex:
             self._orphans.discard(job.key)
         if job.parent_id:
             self._count(job, before, after)
+
+    def _set_claims(self, key: JobKey, claims: list[Claim]) -> None:
+        for host in {each.route.host for each in self.claims.pop(key, ())}:
+            self.hosts[host].remove(key)
+            if not self.hosts[host]:
+                del self.hosts[host]
+        for each in claims:
+            self.claims[key] = claims
+            self.hosts.setdefault(each.route.host, set()).add(key)
 
     def _move_children(self, parent: JobKey, *, is_there: bool) -> None:
         """Move the children to the main list when their parent is removed, and back when it is added."""

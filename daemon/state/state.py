@@ -39,6 +39,7 @@ from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
+from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
 from daemon.state.snapshots.incoming import read_pieces
@@ -186,6 +187,10 @@ class State:
     def table(self, name: str) -> Table[Any, Any]:
         """A table by its name in snapshots. Callers must not change it."""
         return self._tables.stored[name].rows
+
+    @property
+    def routes(self) -> Routes:
+        return Routes(self._tables)
 
     @property
     def volumes(self) -> Volumes:

@@ -28,6 +28,7 @@ from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import JobFailures
+from daemon.model.ingress import HostCertificate, IngressSettings
 from daemon.model.intention import Intention
 from daemon.model.job import Job, JobSource
 from daemon.model.join_token import JoinToken
@@ -202,10 +203,12 @@ class Tables:
         self.notifiers = of(NOTIFIERS, StoredNotifier)
         self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
         self.silences = table("silences", Silence, lambda row: row.pattern, "alerts", _FEW)
+        self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
+        self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [
             self.tokens, self.auth_methods, self.authorities, self.csi_volumes, self.backup_repositories,
-            self.notifiers]
+            self.notifiers, self.ingress, self.certificates]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

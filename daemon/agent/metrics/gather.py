@@ -152,6 +152,15 @@ async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
     ]
     with suppress(Unavailable):  # the proxy is being restarted, and its counters with it
         found += _of_mesh((await node.traffic()).traffic)
+    for labels, (total, errors, timed, duration_us, *_) in (
+        node.ingress.totals.items() if node.ingress else ()
+    ):
+        found += [
+            figure("encamp_route_requests_total", total, *labels),
+            figure("encamp_route_errors_total", errors, *labels),
+            figure("encamp_route_timed_requests_total", timed, *labels),
+            figure("encamp_route_request_seconds_total", duration_us / 1e6, *labels),
+        ]
     if with_tasks:
         turns = asyncio.Semaphore(_AT_ONCE)
         alive = [runner for runner in runners if not runner.done.is_set()]

@@ -44,6 +44,11 @@ from daemon.rpc.address import parse_address
     metavar="N",
     help="How many machines may join. Default: one server, or any number of nodes.",
 )
+@option(
+    "-ingress",
+    is_flag=True,
+    help="Its machines become ingress nodes, and get the private keys of all routes.",
+)
 @option("-list", "lists", is_flag=True, help="List the tokens instead.")
 @option("-revoke", metavar="ID|TOKEN", help="Revoke a token instead. Machines that have joined stay.")
 @json_option
@@ -54,6 +59,7 @@ def token(
     pool: str | None,
     ttl_s: float | None,
     uses: int | None,
+    ingress: bool,
     lists: bool,
     revoke: str | None,
     as_json: bool,
@@ -62,7 +68,7 @@ def token(
 
     Needs a management token, or root on a server. A server's token yields the cluster key, so treat it like that key.
     """
-    if sum((lists, revoke is not None, (role, pool, ttl_s, uses) != (None,) * 4)) > 1:
+    if sum((lists, revoke is not None, ingress or (role, pool, ttl_s, uses) != (None,) * 4)) > 1:
         raise InvalidInput(
             "-list and -revoke cannot be combined with each other, or with the options of a new token"
         )
@@ -80,6 +86,7 @@ def token(
             node_pool=pool or "default",
             ttl_ns=_ns(ttl_s),
             max_uses=uses or 0,
+            ingress=ingress,
         )
         if all(
             parse_address(each).is_private for each in unarmor(PREFIX, made.text, JoinTicket, "token").servers
@@ -98,7 +105,7 @@ def _token_list(tokens: Sequence[JoinToken]) -> Report:
     rows: list[list[Cell]] = [
         [
             each.id,
-            each.role,
+            f"{each.role}, ingress" if each.ingress else each.role,
             each.node_pool,
             f"{each.uses} of {each.max_uses}" if each.max_uses else str(each.uses),
             iso(each.expires_ns),

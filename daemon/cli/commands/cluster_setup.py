@@ -35,6 +35,7 @@ from daemon.node.identity import load_identity
 from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.keys import Kind, key_text, read_keys
 from plugins.private import private_directory, replace_private_file
+from plugins.python_command import find_program
 
 #: from the start of the agent until the cluster knows it.
 _READY_S = 120.0
@@ -56,8 +57,9 @@ def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @command("init", example="sudo encamp cluster init\nencamp cluster init -dir ~/cluster -advertise 10.0.0.1")
 @_machine_options
+@option("-no-ingress", is_flag=True, help="Leave the ports 80 and 443 to a proxy of your own.")
 @click.pass_context
-def init(ctx: click.Context, /, folder: Path | None, **options: Any) -> None:
+def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options: Any) -> None:
     """Make this machine the first server of a new cluster, with ACLs, HTTPS, an audit log and hourly snapshots.
 
     Writes the cluster key, the configuration and the systemd units, starts the agent, and saves a context with a
@@ -67,6 +69,7 @@ def init(ctx: click.Context, /, folder: Path | None, **options: Any) -> None:
     with machine.locked():
         if (config := configure.existing(machine)) is None:
             given = {"region": settings_of(ctx).region, "server.bootstrap_expect": 1, **SECURE}
+            given |= {} if no_ingress or choices.server_only else _ingress_settings(console)
             interface = configure.own_interface(choices.advertise)
             config = configure.configure(
                 machine, "init", configure.settings_of(machine, choices, interface, given, is_server=True)
@@ -125,6 +128,7 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
     return [
         f"The cluster is running, with {config.name} as its first server. Configuration: {machine.config_file}",
         *machine.agent_hint(config),
+        *_approve_ingress(session, config),
         "",
         f"Keep a copy of the cluster key, {config.key_file}, on another machine: backups are useless without it.",
         "",
@@ -172,14 +176,41 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
             return
         with _ready(console, machine, config) as session:
             count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
+            ingress = _approve_ingress(session, config)
         machine.finish()
     role = "a server" if count else f"a node in the pool {config.client.node_pool}"
     console.line(f"{config.name} has joined the cluster as {role}. Configuration: {machine.config_file}")
-    console.lines(machine.agent_hint(config))
+    console.lines([*machine.agent_hint(config), *ingress])
     if count:
         console.line("It becomes a voter after ten healthy seconds; `encamp cluster status` shows that.")
     if count == 2:
         console.warn("add a third server soon: with two, the failure of either stops all changes")
+
+
+def _ingress_settings(console: Console) -> dict[str, Any]:
+    for port in (80, 443):
+        try:
+            socket.create_server(("", port)).close()
+        except OSError as error:
+            why = os.strerror(error.errno or 0)
+            console.warn(
+                f"this machine will not serve routes, as it cannot listen on port {port}: {why}; see `encamp help "
+                f"https`"
+            )
+            return {}
+    return {"client.ingress.enabled": True}
+
+
+def _approve_ingress(session: Session, config: AgentConfig) -> list[str]:
+    """A server has all keys anyway. A node was approved when it redeemed its token."""
+    if not (config.client.enabled and (own := config.client.ingress).enabled):
+        return []
+    if config.server.enabled:
+        session.call(api.INGRESS_APPROVE, id=session.call(api.AGENT_HEALTH).node_id)
+    once = "" if find_program(own.caddy) else ", once Caddy is installed"
+    return [
+        f"It is an ingress node: it serves routes on the ports {own.http_port} and {own.https_port}{once}."
+    ]
 
 
 def _choices(options: dict[str, Any]) -> Choices:
@@ -206,6 +237,7 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
             each.server.rpc_address for each in offer.servers
         ),
         **offer.settings,
+        **(_ingress_settings(console) if offer.ingress and not choices.server_only else {}),
     }
     interface = configure.own_interface(choices.advertise, joiner.addresses[0].host)
     config = configure.configure(

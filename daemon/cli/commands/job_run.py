@@ -19,10 +19,13 @@ from daemon.cli.following.judge import Outcome, Verdict
 from daemon.cli.following.watch import Line
 from daemon.cli.framework import command, eval_priority_option, option, settings_of, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.text import clean
 from daemon.cli.views.launches import next_launch
 from daemon.model.enums import JobStatus, JobType
-from daemon.model.errors import DeadlineExceeded, InvalidInput, NotLeader, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
+
+_ROUTES_S = 20.0
 
 REGISTER_S = 30.0
 #: the job has deadlines of its own; this limit only prevents a script from waiting for ever.
@@ -165,9 +168,34 @@ def _submit(
                 f'\nJob "{job.id}" stays submitted; `encamp job status {shlex.quote(job.id)}` shows it'
             )
             raise
+    urls = _urls(session, job, waits=not detach) if job.claims and not verdict.exit_code else []
     if json_output:
-        session.console.json(_result(session, job, answer, verdict))
+        session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
+    else:
+        session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code
+
+
+def _urls(session: Session, job: Job, *, waits: bool) -> list[str]:
+    """`waits`: briefly for the ingress nodes and a certificate, and then warn of what does not work."""
+    from daemon.api.ingress import ROUTE_LIST
+
+    deadline_s = time.monotonic() + (_ROUTES_S if waits else 0)
+    while True:
+        try:
+            routes = session.call(ROUTE_LIST, job=job.id, namespace=job.namespace).routes
+        except EncampError as error:
+            session.console.warn(f"the job's routes cannot be read: {error}")
+            return []
+        if time.monotonic() >= deadline_s or all(each.status != "pending" for each in routes):
+            break
+        time.sleep(0.2)
+    for each in routes if waits else ():
+        for problem in each.problems or ["it is not ready yet; see `encamp route list`"] * (
+            each.status == "pending"
+        ):
+            session.console.warn(f"route {each.id}: {clean(problem)}")
+    return [each.url for each in routes if not each.redirect_to]
 
 
 def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:

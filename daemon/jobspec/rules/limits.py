@@ -17,6 +17,14 @@ def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list
         report.error("priority", why)
     if why := pool_refusal(space, job.node_pool):
         report.error("node_pool", why)
+    for host in dict.fromkeys(each.route.host for each in job.claims):
+        message = f"namespace {space.name!r} may not use the host name {host[:260]}"
+        report.need(
+            space.may_route(host),
+            "route",
+            message,
+            "an administrator can add it to the namespace's route_hosts",
+        )
     if space.capabilities is not None:
         for group in job.task_groups:
             _check_group(group, space.name, space.capabilities, report.below(step("group", group.name)))

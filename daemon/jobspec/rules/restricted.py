@@ -173,6 +173,8 @@ def _check_services(services: tuple[Service, ...], labels: set[str], report: Rep
     for service in services:
         for check in (each for each in service.checks if each.type != "script"):
             is_own = check.address_mode == "alloc" or (check.port_label or service.port_label) in labels
+            # it connects inside the allocation's network. Without one, the node lets it reach no other port
+            is_own |= bool(service.routes) and not check.address_mode
             message = f"a check may connect only to a port of its group {_WHERE}"
             advice = "name the port by its label, and remove `address`"
             report.need(is_own and not service.address, step("service", service.name), message, advice)
@@ -191,6 +193,7 @@ def _check_registrations(group: TaskGroup, report: Report) -> None:
                 inner.error("address", f"a service may name only its own allocation {_WHERE}", "remove it")
             # the service of a sidecar or a gateway names a port inside the allocation
             is_inside = service.address_mode in (*ALLOC_MODES, "driver") or service.connect is not None
+            is_inside |= bool(service.routes) and group.has_own_network
             message = f"a service may name only a port of its group {_WHERE}"
             inner.need(
                 is_inside or service.port_label in labels, "port", message, "name the port by its label"

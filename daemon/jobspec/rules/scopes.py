@@ -23,6 +23,7 @@ LIST_MAX = 256
 META_CHARS_MAX = 64 * 1024
 _NAME = re.compile(r"[A-Za-z0-9-]{1,128}")
 _POOL_PATTERN = re.compile(r"[A-Za-z0-9_*-]{1,128}")
+_HOST_PATTERN = re.compile(r"[a-z0-9.*-]{1,253}")
 _DRIVER = re.compile(r"[A-Za-z0-9_.-]{1,128}")
 _MODE = re.compile(r"host|bridge|none|cni/[A-Za-z0-9_.-]{1,128}")
 _POOL_ADVICE = "use 1 to 128 letters, digits, - and _"
@@ -34,6 +35,9 @@ def check_namespace_spec(space: Namespace) -> list[Problem]:
     _check_common(space, _NAME, "use 1 to 128 letters, digits and hyphens", report)
     message = f"max_priority must be between 1 and {PRIORITY_MAX}, not {space.max_priority}"
     report.need(0 <= space.max_priority <= PRIORITY_MAX, "max_priority", message)
+    _check_list(
+        space.route_hosts, "route_hosts", _HOST_PATTERN, "a host name or pattern in lower case", report
+    )
     if space.capabilities is not None:
         _check_capabilities(space.capabilities, report.below("capabilities"))
     if space.node_pool_configuration is not None:

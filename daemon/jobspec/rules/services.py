@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
+from daemon.jobspec.rules.routes import check_service_routes
 from daemon.model.addresses import parse_ip
 from daemon.model.job import Task, TaskGroup
 from daemon.model.policies import SECOND
@@ -100,6 +101,8 @@ def check_service(group: TaskGroup, task: Task | None, service: Service, report:
         message = f"clients cannot connect to {service.address}"
         report.error("address", message, "remove address to register the node's address")
     _check_port(service.port_label, labels, report)
+    if service.routes:
+        check_service_routes(group, service, has_label=service.port_label in labels, report=report)
     for at, check in enumerate(service.checks):
         _check_check(check, service, labels, modes, report.below(f"check[{at}]"))
 

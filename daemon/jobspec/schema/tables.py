@@ -58,6 +58,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources, Segment
+from daemon.model.route import Route
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Check, CheckRestart, Service
 from daemon.model.template import ChangeScript, Template, TemplateWait
@@ -358,6 +359,21 @@ CHECK = job_block("check", Check, IN_PLACE, "A health check of the service, whic
     Child("check_restart", CHECK_RESTART),
     match=("name", "command"),
 )
+ROUTE = job_block("route", Route, IN_PLACE,
+    "Makes the ingress nodes send the HTTP requests for a host name to the healthy instances of the service.",
+    Key("host", "The host name.", LIMITED),
+    Key("path", "Only the requests for this path and those below it. The longest path wins.", ALLOWED),
+    Key("strip_path", "Remove `path` from each request, and pass it in `X-Forwarded-Prefix`.", ALLOWED),
+    Key("tls",
+        "The certificate: `acme`, `cluster`, or the path of a variable with the items `certificate` and `key`. "
+        "`none` serves plain HTTP.", ALLOWED),
+    Key("protocol", "How the service is spoken to: `http`, or `h2c` for HTTP/2 and gRPC.", ALLOWED),
+    Key("allow", "Serve only clients in these networks.", ALLOWED, default="all"),
+    Key("basic_auth", "Require a password: the path of a variable whose items are users and passwords.", ALLOWED),
+    Key("redirect_from", "Other host names, which redirect to `host`.", LIMITED),
+    Key("canary_percent", "The share of the requests that canaries get until they are promoted.", ALLOWED),
+    match=("host", "path"),
+)
 SERVICE = job_block("service", Service, IN_PLACE,
     "Registers an address and a port under a name, by which other programs discover them.",
     Key("name", "The name: 1 to 63 letters, digits and dashes.", LIMITED, default="JOB-GROUP[-TASK]"),
@@ -379,7 +395,7 @@ SERVICE = job_block("service", Service, IN_PLACE,
         ALLOWED, field="", default='`"require_healthy"`', api="OnUpdate"),
     Key("task", "The task in which its `script` checks run.",
         ALLOWED, field="", default="the enclosing or only task", api="TaskName"),
-    Child("connect", CONNECT), Child("check", CHECK),
+    Child("connect", CONNECT), Child("check", CHECK), Child("route", ROUTE, own=True),
     Child("check_restart", CHECK_RESTART, field="", api="CheckRestart"),
     Child("meta", None, ALLOWED, doc="Key-value pairs that are registered with the service."),
     Child("canary_meta", None, ALLOWED, doc="The `meta` of canaries until they are promoted."),

@@ -19,6 +19,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.aio.futures import first
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -34,8 +35,8 @@ from daemon.api.connect import (
 from daemon.api.templates import SourceKind
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.intention import identity, parts
-from daemon.node.connect.process import ProxyProcess
 from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
+from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.identity import Identity
 from daemon.node.network.programs import NetworkProblem
@@ -62,6 +63,10 @@ _EFFECTS = {
 }
 
 
+def proxy_process(directory: Path) -> DetachedProcess[Table, Report]:
+    return DetachedProcess(directory, "daemon.proxy", "the proxy", Table, Report)
+
+
 class Mesh:
     """Owned by the node agent."""
 
@@ -77,7 +82,7 @@ class Mesh:
         self._server = server
         self._watcher = watcher
         self._state_index = state_index
-        self._proxy = ProxyProcess(directory)
+        self._proxy = proxy_process(directory)
         self._table = self._proxy.stored()
         #: notified when the table has changed, and when its allocations have.
         self._changed, self._members_changed = Signal(), Signal()
@@ -167,7 +172,7 @@ class Mesh:
         recheck_s = _RECHECK_S if self._proxy.is_stored else _STORE_AGAIN_S
         if not self._table.members:
             await self._changed.wait_past(seen)
-        elif await _first(self._changed.wait_past(seen, recheck_s), self._proxy.has_ended.wait()) is False:
+        elif await first(self._changed.wait_past(seen, recheck_s), self._proxy.has_ended.wait()) is False:
             await self._load(force=True)
         elif self._proxy.has_ended.is_set() and self._table.members:
             raise OSError("the proxy has ended, and its connections with it; starting another")
@@ -181,7 +186,7 @@ class Mesh:
         values = self._watcher.values(self._reader).items()
         known = {identity(key.namespace, key.name): endpoints(found.instances) for key, found in values}
         self._set(instances=self._table.instances | known)
-        await _first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
+        await first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
 
     async def _follow_trust(self) -> None:
         seen, table = self._members_changed.value, self._table
@@ -200,7 +205,7 @@ class Mesh:
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
         )
         call = self._server.call(NODE_MESH_TRUST, request, timeout_s=NODE_WATCH_CALL_S)
-        answer = await _first(call, self._members_changed.wait_past(seen))
+        answer = await first(call, self._members_changed.wait_past(seen))
         if answer is True:
             return
         if answer.index < table.index:
@@ -270,18 +275,6 @@ async def _repeat(name: str, step: Callable[[], Awaitable[None]], errors: dict[s
             failures = 1 if time.monotonic() - began_s > _RETRY_MAX_S else failures + 1
             log.log(logging.WARNING if failures == 1 else logging.DEBUG, "service mesh, %s: %s", name, error)
             await asyncio.sleep(backoff_s(failures, first_s=0.05, max_s=_RETRY_MAX_S, random_=random_))
-
-
-async def _first(*waits: Awaitable[Any]) -> Any:
-    """The result of the first that ends; the others are cancelled."""
-    tasks = [asyncio.ensure_future(each) for each in waits]
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        return next(task for task in tasks if task.done()).result()
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _new_key() -> tuple[str, str]:

@@ -10,11 +10,12 @@ from msgspec.structs import replace
 
 from daemon.model.connect import PROXY_SUFFIX, Connect
 from daemon.model.intention import identity, parts
+from daemon.model.route import PORT_PREFIX, backend_name
 from daemon.model.service import Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.runner.taskconfig import Placed
-from daemon.node.services.registrations import local_endpoint
-from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Member, Outbound, Table
+from daemon.node.services.registrations import inner_port, local_endpoint
+from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Member, Outbound, Routed, Table
 
 
 def member_of(placed: Placed, texts: Interpolator) -> Member:
@@ -25,6 +26,11 @@ def member_of(placed: Placed, texts: Interpolator) -> Member:
         if service.connect is not None
         for listener in _listeners(placed, service, service.connect, texts)
     ]
+    for label in placed.group.route_ports:
+        host, port = _bound(placed, label)
+        own = identity(placed.alloc.namespace, backend_name(*placed.job.key))
+        local = Endpoint(host="127.0.0.1", port=inner_port(placed, label.removeprefix(PORT_PREFIX)))
+        listeners.append(Routed(host=host, port=port, services=(own,), local=local))
     return Member(network=placed.network.namespace if placed.network else "", listeners=_merged(listeners))
 
 

@@ -99,8 +99,13 @@ def local_endpoint(placed: Placed, service: Service, names: Interpolator) -> tup
     """The address and port at which a service with a sidecar listens, inside its allocation."""
     assert service.connect is not None and service.connect.sidecar_service is not None
     proxy, label = service.connect.sidecar_service.proxy, names.text(service.port_label)
-    port = proxy.local_service_port or _number(_port(placed, None, label), label, inside=True)
+    port = proxy.local_service_port or inner_port(placed, label)
     return names.text(proxy.local_service_address), port
+
+
+def inner_port(placed: Placed, label: str) -> int:
+    """The number of a port inside the allocation's network."""
+    return _number(_port(placed, None, label), label, inside=True)
 
 
 def still_listed(before: Collection[ServiceInstance], after: Collection[Registration]) -> set[str]:
@@ -146,7 +151,7 @@ def _registration(
     port = _port(placed, task, label)
     of_task = service.address_mode == "driver"
     of_alloc = service.address_mode in ALLOC_MODES
-    if placed.job.restricted and label and port is None:
+    if (placed.job.restricted or service.routes) and label and port is None:
         # a number: at the node's address it would be somebody else's port
         of_alloc = not of_task
     address = names.text(service.address) or (
@@ -202,6 +207,10 @@ def _checks(
         if check.expose and placed.network is not None:
             host, number = local_endpoint(placed, service, names)
             probe = replace(probe, host=host, port=number, network=placed.network.namespace)
+        elif service.routes and placed.network is not None and not check.address_mode:
+            # where the requests arrive
+            number = _number(tested, check_label or label, inside=True)
+            probe = replace(probe, host="127.0.0.1", port=number, network=placed.network.namespace)
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
             # expanded when it runs: only the task's driver knows which paths the task sees

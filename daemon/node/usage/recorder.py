@@ -72,6 +72,11 @@ class UsageRecorder:
             _, run = self._runs.pop(task_id)
             run.end(result, int(time() - ago_s), self._unwritten[run.key])
 
+    def add(self, key: Key, bucket: Bucket) -> None:
+        """Record what another part of the agent has just measured."""
+        if self._file is not None:
+            self._unwritten[key].add(int(time()), bucket)
+
     async def measure(self) -> None:
         """Read each task when it is due. Runs for ever."""
         node = Run(Key(), Bucket(), monotonic(), is_new=False)

@@ -25,6 +25,8 @@ from daemon.server.alerts.rules import Grouping, Tracker
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.ingress.routes import RouteController
+from daemon.server.ingress.status import Status as RouteStatus
 from daemon.state.changes import Changes
 from daemon.state.commands import AlertsReport
 from gossip import Status
@@ -50,11 +52,13 @@ class AlertController(Controller):
         members: Callable[[], Sequence[ServerHealth]],
         pool: Callable[[], Sequence[MemberInfo]],
         examine: Examine,
+        routes: RouteController,
     ) -> None:
         super().__init__(context)
         self._members = members
         self._pool = pool
         self._examine = examine
+        self._routes = routes
         self._surveying = asyncio.Lock()
         self.reset()
 
@@ -144,6 +148,7 @@ class AlertController(Controller):
         context, members = self._context, self._members()
         dead = {each.record.name for each in self._pool() if each.status is Status.FAILED}
         yield from self._surveyed
+        yield from RouteStatus(context.state, self._routes, context.clock.wall_ns()).alerts()
         yield from conditions.of_servers(members, sorted(dead - {each.name for each in members}))
         yield from conditions.of_state(context.state, healths, context.clock.now_ns())
 

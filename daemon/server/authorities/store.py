@@ -60,6 +60,11 @@ class Authorities:
         serial, now_ns = self._context.ids.secret(signing.SERIAL_BYTES), self._context.clock.wall_ns()
         return signing.sign(signer, public_key, names, serial=serial, now_ns=now_ns, ttl_ns=ttl_ns)
 
+    def cross_certificates(self, name: str) -> str:
+        """The rest of a new certificate's chain, for peers that know only an earlier root. Raises: NotFound."""
+        trusted = self._existing(name).trusted(self._context.clock.wall_ns())
+        return "".join(root.cross_certificate for root in reversed(trusted[1:]))
+
     async def rotate(self, name: str, *, overlap_ns: int) -> Root:
         """Sign with a new root. The earlier ones stay trusted for `overlap_ns` at most. Raises: NotFound, Conflict."""
         from daemon.server.authorities import signing

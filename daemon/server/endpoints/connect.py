@@ -9,9 +9,11 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.connect import AUTHORITY
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.intention import ANY, Intention, check_intention, identity, parts, spiffe_id
 from daemon.model.job import TaskGroup
+from daemon.model.route import backend_name
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server import mesh
 from daemon.server.auth.node_secret import authenticate, own_alloc
@@ -20,7 +22,6 @@ from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, list_in_namespaces, listed, namespace_of
 from daemon.state.commands.intentions import IntentionDelete, IntentionUpsert
 
-AUTHORITY = "connect"
 #: nodes renew after half of it, so the mesh survives 36 hours without servers.
 CERTIFICATE_TTL_NS = 72 * 3600 * NS_PER_S
 
@@ -141,20 +142,22 @@ class ConnectEndpoints:
             for name, connect in (group.connects if group else ())
             for each in (name, *connect.accepted(name))
         )
-        if request.service not in names:
+        is_route = bool(group and group.route_ports) and request.service == backend_name(
+            alloc.namespace, alloc.job_id
+        )
+        if not is_route and request.service not in names:
             raise PermissionDenied(
                 f"allocation {alloc.id} has no service {request.service[:80]!r} in the mesh"
             )
         await self._authorities.ensure(AUTHORITY)
         uri = spiffe_id(f"{state.cluster_id}.encamp", self._context.region, alloc.namespace, request.service)
-        signed = self._authorities.sign(
-            AUTHORITY, request.public_key, Names(request.service, uris=[uri]), CERTIFICATE_TTL_NS
-        )
+        # Caddy verifies only host names
+        certified = Names(request.service, dns=[request.service] if is_route else [], uris=[uri])
+        signed = self._authorities.sign(AUTHORITY, request.public_key, certified, CERTIFICATE_TTL_NS)
         authority = await self._authorities.ensure(AUTHORITY)
-        trusted = authority.trusted(self._context.clock.wall_ns())
         return api.MeshSignResponse(
             index=authority.modify_index,
-            chain=signed.certificate + "".join(root.cross_certificate for root in reversed(trusted[1:])),
+            chain=signed.certificate + self._authorities.cross_certificates(AUTHORITY),
             root_id=authority.signing_root.id,
             ttl_ns=signed.expires_ns - self._context.clock.wall_ns(),
         )

@@ -31,6 +31,7 @@ from daemon.server.context import ServerContext
 from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
+from daemon.server.ingress.status import route_warnings
 from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
@@ -137,7 +138,7 @@ class JobEndpoints:
         found = consul_warnings(job, state.nodes()) + access_warnings(
             job, state, self._acl.of_task, reads_all=reads_all
         )
-        found += (*volume_warnings(state, job), *memory_beyond_quota(state, job))
+        found += (*volume_warnings(state, job), *memory_beyond_quota(state, job), *route_warnings(state, job))
         before = state.job(job.namespace, job.id)
         if before is not None and not before.stop and not is_parent(job):
             found += tuple(deferred_changes(before, job))
@@ -199,7 +200,7 @@ class JobEndpoints:
         limits = check_places(
             self._context.state, before if before and is_stored else job, call.rights, is_stored=is_stored
         )
-        problems += limits
+        problems += limits or self._context.state.routes.conflicts(job.claims)
         if job.has_dependencies and not problems:
             circle = cycle(job, lambda job_id: self._context.state.job(job.namespace, job_id))
             problems += [f"depends_on: {cycle_text(job, circle)}"] if circle else []

@@ -71,6 +71,7 @@ class JoinEndpoints:
             secret_hash=hash_secret(ticket.secret),
             expires_ns=context.clock.wall_ns() + request.ttl_ns,
             max_uses=request.max_uses or int(request.role == "server"),
+            ingress=request.ingress,
             created_by=context.who(call),
         )
         changes = await context.propose(
@@ -112,6 +113,7 @@ class JoinEndpoints:
             datacenter=config.datacenter,
             feature_level=state.feature_level,
             wall_ns=0,
+            ingress=token.ingress,
             servers=tuple(api.ServerPortList(server=each) for each in state.servers()),
         )
         if token.role == "server":

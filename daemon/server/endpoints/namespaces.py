@@ -45,7 +45,10 @@ class NamespaceEndpoints(ResourceEndpoints):
         spec, stored = request.spec, self._context.state.scopes.namespace(request.spec.name)
         if request.keeps_restricted and stored is not None:
             spec = replace(
-                spec, restricted=stored.restricted, max_priority=spec.max_priority or stored.max_priority
+                spec,
+                restricted=stored.restricted,
+                max_priority=spec.max_priority or stored.max_priority,
+                route_hosts=spec.route_hosts or stored.route_hosts,
             )
         command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=spec)
         changes = await self._context.propose(command)

@@ -29,6 +29,7 @@ from daemon.server.endpoints.events import EventEndpoints
 from daemon.server.endpoints.failures import FailureEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.https import HttpsEndpoints
+from daemon.server.endpoints.ingress import IngressEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
@@ -105,6 +106,7 @@ def endpoints(parts: Parts) -> list[object]:
         FailureEndpoints(context, leader),
         HeartbeatEndpoints(context, leader, parts.connections),
         HttpsEndpoints(context, parts.authorities),
+        IngressEndpoints(context, parts.config, leader),
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),
@@ -125,7 +127,7 @@ def endpoints(parts: Parts) -> list[object]:
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl, parts.config.vaults),
         TokenEndpoints(context, parts.config, parts.tokens),
         OneTimeEndpoints(context, parts.tokens),
-        UsageEndpoints(context, parts.to_node),
+        UsageEndpoints(context, parts.to_node, leader),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -11,13 +11,16 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.api import usage as api
 from daemon.api.access import Caller, Role
+from daemon.api.ingress import ROUTE_USAGE, RoutePoint, RouteUsageQuery, RouteUsageResponse
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import UNKNOWN_METHOD, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.ingress import Requests
 from daemon.model.job import Job
-from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window
+from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window, route_series
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.job_kinds import is_system
+from daemon.server.leader import Leader
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.usage import history
@@ -33,7 +36,8 @@ _RUN_S = 1800
 class UsageEndpoints:
     """The handlers."""
 
-    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
+    def __init__(self, context: ServerContext, to_node: NodeRouter, leader: Callable[[], Leader]) -> None:
+        self._leader = leader
         self._context = context
         self._to_node = to_node
 
@@ -93,6 +97,37 @@ class UsageEndpoints:
         ]
         asked = api.ReadUsageRequest(id="", since=since, until=until + 1)
         return self._response(*await self._gather([node_id], asked, call), marks)
+
+    @handles(ROUTE_USAGE)
+    async def route(self, request: RouteUsageQuery, call: Call) -> RouteUsageResponse:
+        """The sum over the ingress nodes. Raises: InvalidInput."""
+        state, routes = self._context.state, self._leader().routes
+        since, until, now = self._times(request.period or DAY_S, 0)
+        window, ui = Window.of(since, until, now), state.routes.settings.ui
+        is_ui = ui is not None and ui.id == request.route and call.rights.has("operator:read")
+        namespace = "" if is_ui else namespace_of(request.namespace)
+        asked = api.ReadUsageRequest(
+            id="", namespace=namespace, job_id=route_series(request.route), **window._asdict()
+        )
+        found, missing = await self._gather(
+            [each.id for each, _ in routes.nodes() if routes.is_approved(each)], asked, call
+        )
+        points = []
+        for time, bucket in sorted(found.tasks[0].buckets.items()) if found.tasks else ():
+            each, seconds = Requests(*bucket[: len(Requests._fields)]), max(3, min(window.step, now - time))
+            points.append(
+                RoutePoint(
+                    time=time,
+                    count=each.total,
+                    requests=each.total / seconds,
+                    errors=each.errors / seconds,
+                    latency=each.duration_us / max(1, each.timed) / 1000,
+                    latency_peak=each.slowest_us / 1000,
+                )
+            )
+        return RouteUsageResponse(
+            index=state.index, **window._asdict(), points=tuple(points), missing=missing
+        )
 
     @handles(api.JOB_RECOMMEND)
     async def recommend(self, request: api.PeriodQuery, call: Call) -> api.RecommendResponse:

@@ -24,6 +24,7 @@ from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
 from daemon.state.commands.deployments import DeploymentWait
 from daemon.state.job_versions import newest_stable, repeated, same_spec
+from daemon.state.routes import Routes
 
 NEWER = "superseded by a newer version of the job"
 BY_HAND = "allocations were marked as unhealthy by hand"
@@ -251,7 +252,7 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
             -1,
         )
     source = (draft.tables.sources.get(key) or {}).get(stable.version)
-    add_version(draft, job, repeated(stable, draft.time_ns), source)
+    add_version(draft, job, repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns), source)
     return words + reverted_to(stable.version), stable.version
 
 

@@ -17,6 +17,7 @@ from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
 from daemon.state.job_versions import as_launched, same_spec
+from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 
 
@@ -24,7 +25,9 @@ from daemon.state.scopes import Scopes
 def apply_register(draft: Draft, command: JobRegister) -> None:
     """Create a job or a new version; an equal spec makes none. The evaluation is stored in any case."""
     stored = draft.tables.jobs.get(command.job.key)
-    refused = _refusal(stored, command) or _deleted_place(draft, command.job)
+    refused = (
+        _refusal(stored, command) or _deleted_place(draft, command.job) or _taken_routes(draft, command.job)
+    )
     if refused is not None:
         draft.changes.result = refused
         return
@@ -204,6 +207,12 @@ def _deleted_place(draft: Draft, job: Job) -> InvalidInput | None:
     if scopes.node_pool(job.node_pool) is None:
         return InvalidInput(f"job {job.id}: nonexistent node pool {job.node_pool!r}; it was just deleted")
     return None
+
+
+def _taken_routes(draft: Draft, job: Job) -> InvalidInput | None:
+    """Of two jobs that are submitted with the same route at once, the first gets it."""
+    found = (claims := job.claims) and Routes(draft.tables).conflicts(claims)
+    return InvalidInput(f"job {job.id!r} was refused: {'; '.join(found)}") if found else None
 
 
 def changed_kind(stored: Job, job: Job) -> InvalidInput | None:

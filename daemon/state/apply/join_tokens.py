@@ -10,7 +10,9 @@ from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.join_token import TOKENS_MAX, JoinToken
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.ingress import apply_approve
 from daemon.state.apply.keys import apply_enrol
+from daemon.state.commands import IngressApprove
 from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse, KeyEnrol
 from daemon.state.key_table import KeyTable
 
@@ -84,5 +86,9 @@ def apply_use(draft: Draft, command: JoinTokenUse) -> None:
             join_token=token.id,
         )
         apply_enrol(draft, KeyEnrol(time_ns=command.time_ns, key=key))
+        if token.ingress and draft.changes.result is None:
+            apply_approve(
+                draft, IngressApprove(time_ns=command.time_ns, node_id=command.node_id, proof=key.id)
+            )
     if draft.changes.result is None:
         draft.upsert(table, replace(token, uses=token.uses + 1))

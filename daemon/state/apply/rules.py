@@ -9,6 +9,7 @@ from daemon.state.apply import (  # noqa: F401
     csi,
     deployments,
     drains,
+    ingress,
     intentions,
     jobs,
     join_tokens,

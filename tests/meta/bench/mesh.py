@@ -16,7 +16,7 @@ from pathlib import Path
 import psutil
 
 from contrib.cluster.local import end_relatives, relatives
-from daemon.node.connect.process import ProxyProcess
+from daemon.node.connect.mesh import proxy_process
 from daemon.proxy.table import Endpoint, Inbound, Member, Outbound, Table
 from tests.meta.bench.report import Figure
 from tests.support.harness import wait_for
@@ -155,7 +155,7 @@ async def _start_ours(directory: Path, root, near: int, far: int, service: int) 
             roots=root.certificate,
             intentions={"default": ()},
         )
-        process = ProxyProcess(directory / f"encamp-{listener.port}")
+        process = proxy_process(directory / f"encamp-{listener.port}")
         await process.load(table)
         process.close()
 

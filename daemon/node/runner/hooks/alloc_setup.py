@@ -79,7 +79,7 @@ class AllocSetupHook:
             for service in placed.group.services:
                 if fault := fault_of(placed, None, service, names):
                     raise NetworkProblem(fault)
-        if placed.group.connects:
+        if placed.group.connects or placed.group.route_ports:
             try:
                 await self._deps.mesh().join(placed, interpolator_of(placed, None, node), wait=not again)
             except NetworkProblem as problem:
@@ -126,7 +126,7 @@ class AllocSetupHook:
                 await asyncio.to_thread(self._deps.disk.remove, self._layout.incoming)
         except OSError as error:
             log.error("allocation %s: its directory cannot be cleared: %s", placed.alloc.id, error)
-        if placed.group.connects:
+        if placed.group.connects or placed.group.route_ports:
             try:
                 await self._deps.mesh().leave(placed.alloc.id)
             except OSError as error:

@@ -47,7 +47,7 @@ class Server:
 
 async def test_a_stale_table_is_reported_until_it_is_current_again(tmp_path, monkeypatch):
     proxy, server = Proxy(), Server()
-    monkeypatch.setattr(mesh, "ProxyProcess", lambda _: proxy)
+    monkeypatch.setattr(mesh, "proxy_process", lambda _: proxy)
     watcher = Mock(values=lambda _: {})
     node = mesh.Mesh(tmp_path, Identity(node_id="n", secret_id="s"), server, watcher, lambda: 0)
     try:

@@ -1,0 +1,142 @@
+"""`python -m daemon.acme_client SECONDS`: one step at an ACME certificate authority, with JSON on stdin and stdout.
+
+It is a process of its own because the library blocks, and is large. The ingress nodes respond to every challenge of
+the account, so nothing has to be published for an order.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import secrets
+import signal
+import socket
+import sys
+import time
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+from daemon.model.ingress import CHALLENGE_PATH
+from plugins.syscalls import memfd_create
+
+if TYPE_CHECKING:
+    from acme.client import ClientV2
+
+Json = dict[str, Any]
+_ADDRESSES_MAX, _CHECK_S, _REQUEST_S, _ORDER_S = 8, 4, 20, 90
+
+
+def _addresses(host: str, resolver: str) -> list[str]:
+    if not resolver:
+        return sorted({str(each[4][0]) for each in socket.getaddrinfo(host, 80)})
+    import dns.resolver
+
+    server = urlsplit(f"//{resolver}")
+    names = dns.resolver.make_resolver_at(server.hostname or "", server.port or 53)
+    return sorted(names.resolve_name(host, lifetime=2 * _CHECK_S).addresses())
+
+
+def check(asked: Json) -> Json:
+    """Request a challenge as the authority would. An address that does not respond may be a node that is down."""
+    host, token = asked["host"], secrets.token_urlsafe()
+    try:
+        addresses = _addresses(host, asked["resolver"])[:_ADDRESSES_MAX]
+    except Exception as error:
+        return {"problem": f"DNS has no address for {host} ({error}); point the name at the ingress nodes"}
+    reached = False
+    for address in addresses:
+        try:
+            connection = http.client.HTTPConnection(address, 80, timeout=_CHECK_S)
+            connection.request("GET", CHALLENGE_PATH + token, headers={"Host": host})
+            body = connection.getresponse().read(200)
+        except (OSError, http.client.HTTPException):
+            continue
+        if body != f"{token}.{asked['thumbprint']}".encode():
+            return {
+                "problem": f"DNS points elsewhere: {host} resolves to {address}, where another server responds"
+            }
+        reached = True
+    why = f"{host} resolves to {', '.join(addresses)}, where nothing responds on port 80; check DNS and the firewall"
+    return {} if reached else {"problem": why}
+
+
+def _client(asked: Json, result: Json) -> ClientV2:
+    from acme.client import ClientNetwork, ClientV2
+    from josepy import b64, jwa, jwk
+
+    def note_limit(response: Any, **_: Any) -> None:
+        if response.status_code in (429, 503):
+            result["retry_after_s"] = ClientV2.retry_after(response, 0).timestamp() - time.time()
+
+    roots: Any = True
+    if asked["ca"]:
+        roots = f"/proc/self/fd/{memfd_create('roots')}"
+        with open(roots, "w") as file:
+            file.write(asked["ca"])
+    key = jwk.JWK.load(asked["account_key"].encode())
+    result["thumbprint"] = b64.b64encode(key.thumbprint()).decode()
+    network = ClientNetwork(key, alg=jwa.ES256, verify_ssl=roots, user_agent="encamp", timeout=_REQUEST_S)
+    network.session.hooks["response"].append(note_limit)
+    return ClientV2(ClientV2.get_directory(asked["directory"], network), network)
+
+
+def _sign_in(client: ClientV2, email: str) -> None:
+    from acme import errors, messages
+
+    wanted = messages.NewRegistration.from_data(email=email, terms_of_service_agreed=True)
+    try:
+        client.new_account(wanted)
+    except errors.ConflictError as known:
+        client.net.account = messages.RegistrationResource(uri=known.location, body=messages.Registration())
+
+
+def _order(client: ClientV2, host: str, key: str) -> str:
+    from acme import challenges, crypto_util, messages
+
+    order = client.new_order(crypto_util.make_csr(key.encode(), [host]))
+    for authorization in order.authorizations:
+        for each in (
+            authorization.body.challenges if authorization.body.status == messages.STATUS_PENDING else ()
+        ):
+            if isinstance(each.chall, challenges.HTTP01):
+                client.answer_challenge(each, each.response(client.net.key))
+    # the library compares local times
+    deadline = datetime.now() + timedelta(seconds=_ORDER_S)
+    return client.poll_and_finalize(order, deadline).fullchain_pem
+
+
+def at_authority(asked: Json) -> Json:
+    """The steps `terms`, `register` and `order`."""
+    from acme import errors, messages
+
+    result: Json = {}
+    try:
+        client = _client(asked, result)
+        if asked["step"] == "terms":
+            return {"terms": client.directory.meta.terms_of_service}
+        _sign_in(client, asked["email"])
+        if asked["step"] == "order":
+            result["chain"] = _order(client, asked["host"], asked["key"])
+        elif client.net.account is not None:
+            client.update_registration(
+                client.net.account, messages.Registration.from_data(email=asked["email"])
+            )
+    except errors.ValidationError as error:
+        found = (each.error for failed in error.failed_authzrs for each in failed.body.challenges)
+        result["problem"] = "the authority cannot validate the name: " + "; ".join(
+            str(each.detail) for each in found if each
+        )
+    except (messages.Error, errors.IssuanceError) as error:
+        refusal = error.error if isinstance(error, errors.IssuanceError) else error
+        result["problem"] = f"the authority refuses: {refusal.detail} ({refusal.code})"
+    except Exception as error:
+        result["problem"] = f"the request to the authority has failed: {str(error) or type(error).__name__}"
+    return result
+
+
+if __name__ == "__main__":
+    # in case the server dies before it can kill this process
+    signal.alarm(int(sys.argv[1]))
+    request = json.load(sys.stdin)
+    json.dump(check(request) if request["step"] == "check" else at_authority(request), sys.stdout)

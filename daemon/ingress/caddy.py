@@ -1,0 +1,118 @@
+"""Runs Caddy without privileges, and loads configurations into it."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import json
+import os
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from daemon.config.settings import IngressNodeSettings
+from daemon.ingress.config import ADMIN_SOCKET, Json
+from plugins.private import private_directory, replace_private_file
+from plugins.syscalls import become_listener, die_with_parent
+
+#: relative, because Caddy's user cannot enter the directories above it.
+HOME = Path("caddy")
+_LOAD_S = 60.0
+_PIPE_BYTES = 1 << 20
+#: the log is read in batches, so that a request does not cost a switch of processes.
+_BATCH_S = 0.05
+
+
+class Refused(OSError):
+    """Caddy keeps its previous configuration."""
+
+
+def write(name: str, text: str, settings: IngressNodeSettings) -> None:
+    """Give Caddy a file. Raises: OSError."""
+    replace_private_file(HOME / name, text.encode())
+    if not os.getuid():
+        os.chown(HOME / name, settings.uid, settings.uid, follow_symlinks=False)
+
+
+@asynccontextmanager
+async def running(
+    settings: IngressNodeSettings, command: str, config: Json, log_fd: int = asyncio.subprocess.DEVNULL
+) -> AsyncIterator[asyncio.subprocess.Process]:
+    """A command of Caddy, which ends with the block, or with this process. Raises: OSError."""
+
+    def confine() -> None:
+        if not os.getuid():
+            become_listener(settings.uid)
+        die_with_parent()
+
+    private_directory(HOME)
+    if not os.getuid():
+        os.chown(HOME, settings.uid, settings.uid)
+    # by its descriptor, since it may be installed in a directory that only root can enter
+    with open(settings.caddy, "rb") as program:
+        process = await asyncio.create_subprocess_exec(
+            *("caddy", command, "--config", "-"),
+            executable=f"/proc/self/fd/{program.fileno()}",
+            pass_fds=[program.fileno()],
+            cwd=HOME,
+            env={"HOME": "."},
+            stdin=asyncio.subprocess.PIPE,
+            stdout=log_fd,
+            stderr=log_fd,
+            preexec_fn=confine,
+        )
+    try:
+        assert process.stdin is not None
+        process.stdin.write(json.dumps(config).encode())
+        process.stdin.close()
+        yield process
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+
+
+def log_pipe(on_data: Callable[[bytes], None]) -> int:
+    """The writing end of a pipe that is read as long as the event loop runs."""
+    loop, (reading, writing) = asyncio.get_running_loop(), os.pipe()
+    with suppress(OSError):
+        fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+
+    def read() -> None:
+        loop.remove_reader(reading)
+        loop.call_later(_BATCH_S, loop.add_reader, reading, read)
+        on_data(os.read(reading, _PIPE_BYTES))
+
+    loop.add_reader(reading, read)
+    return writing
+
+
+async def is_valid(settings: IngressNodeSettings, config: Json) -> bool:
+    """Raises: OSError."""
+    async with asyncio.timeout(_LOAD_S), running(settings, "validate", config) as process:
+        return await process.wait() == 0
+
+
+async def load(config: Json) -> None:
+    """Waits for a Caddy that is starting. Raises: OSError."""
+    body = json.dumps(config).encode()
+    # without must-revalidate, Caddy would not read a changed file again
+    head = (
+        "POST /load HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+        f"Cache-Control: must-revalidate\r\nContent-Length: {len(body)}\r\n\r\n"
+    )
+    async with asyncio.timeout(_LOAD_S):
+        while True:
+            with suppress(FileNotFoundError, ConnectionRefusedError):
+                reader, writer = await asyncio.open_unix_connection(HOME / ADMIN_SOCKET)
+                break
+            await asyncio.sleep(0.02)
+        try:
+            writer.write(head.encode() + body)
+            status, _, text = (await reader.read()).decode(errors="replace").partition("\r\n\r\n")
+        finally:
+            writer.close()
+    if status.split()[1:2] != ["200"]:
+        with suppress(ValueError, KeyError):
+            text = json.loads(text)["error"]
+        raise Refused(text.rpartition("loading new config: ")[2][-300:] or "it has closed the connection")

@@ -1,0 +1,205 @@
+"""Writes Caddy's JSON configuration. Pure.
+
+Theory: the configuration names no instance. Caddy asks for them by DNS, so a deployment needs no reload. The only
+texts of a job in it are host names, paths and networks, whose rules allow no `{placeholder}`, and base64.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator
+from ipaddress import ip_network
+from typing import Any, NamedTuple
+
+from daemon.config.settings import IngressNodeSettings
+from daemon.model.addresses import host_port
+from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig, KeyPair, Transport
+from daemon.model.route import NO_TLS
+
+Json = dict[str, Any]
+#: files in Caddy's working directory.
+ADMIN_SOCKET, CLIENT_FILE = "admin.sock", "client.pem"
+ZONE = "route.encamp."
+#: the prefix of the name of a pool's canaries.
+CANARY = "canary-"
+
+_UNUSED = ("headers", "tls", "remote_ip", "remote_port", "client_ip", "proto", "method")
+_DELETED = ("resp_headers", "user_id", "size", "bytes_read", *(f"request>{each}" for each in _UNUSED))
+_ENCODER = {
+    "format": "filter",
+    "wrap": {"format": "json", "time_key": ""},
+    "fields": {each: {"filter": "delete"} for each in _DELETED},
+}
+#: Caddy starts with this, and serves nothing.
+BASE: Json = {
+    "admin": {"listen": f"unix/{ADMIN_SOCKET}", "origins": ["localhost"], "config": {"persist": False}},
+    "logging": {"logs": {"default": {"encoder": _ENCODER}}},
+}
+
+
+class Site(NamedTuple):
+    """What differs between ingress nodes."""
+
+    settings: IngressNodeSettings
+    dns_port: int
+    #: Caddy has `stream_close_delay`, which came with 2.7.
+    keeps_streams: bool = True
+
+
+def caddy_config(config: IngressConfig, site: Site) -> Json:
+    settings = site.settings
+    plain: list[Json] = []
+    secure: list[Json] = []
+    if config.thumbprint:
+        # only this cluster's account can use such a response, so it is safe for any token (RFC 8555, 8.1)
+        token = {"name": "token", "pattern": f"^{re.escape(CHALLENGE_PATH)}([A-Za-z0-9_-]+)$"}
+        plain.append(
+            _when({"path_regexp": token}, _respond(200, f"{{http.regexp.token.1}}.{config.thumbprint}"))
+        )
+    for each in sorted(config.frontends, key=lambda each: -len(each.route.path)):
+        route = each.route
+        match = {"host": [route.host]} | (
+            {"path": [route.path, f"{route.path}/*"]} if route.path != "/" else {}
+        )
+        if route.tls == NO_TLS:
+            plain += _routes(each, match, config, site)
+        else:
+            plain.append(_when(match, _redirect("https", each.redirect_to or route.host, settings)))
+        if route.host in config.certificates:
+            secure += _routes(each, match, config, site)
+
+    def server(port: int, routes: list[Json]) -> Json:
+        return {
+            "listen": [host_port(settings.address, port)],
+            "routes": [
+                *routes,
+                {"handle": [_respond(404, "There is no route for this host name and path.\n")]},
+            ],
+            "automatic_https": {"disable": True},
+            "protocols": ["h1", "h2"],
+            "read_header_timeout": "30s",
+            "logs": {},
+        }
+
+    # by name alone, Caddy could choose the certificate of another job that also lists this name
+    policies: list[Json] = [
+        {"match": {"sni": [host]}, "certificate_selection": {"any_tag": [_tag(pair)]}}
+        for host, pair in config.certificates.items()
+    ]
+    servers = {
+        "http": server(settings.http_port, plain),
+        "https": server(settings.https_port, secure) | {"tls_connection_policies": policies or [{}]},
+    }
+    http = {"http_port": settings.http_port, "https_port": settings.https_port, "servers": servers}
+    return BASE | {"apps": {"http": http, "tls": tls_app(*dict.fromkeys(config.certificates.values()))}}
+
+
+def tls_app(*pairs: KeyPair) -> Json:
+    loaded = [{"certificate": each.chain, "key": each.key, "tags": [_tag(each)]} for each in pairs]
+    # with stapling, a job's certificate could make Caddy request any URL, and wait for it in each reload
+    return {
+        "certificates": {"load_pem": loaded},
+        "disable_ocsp_stapling": True,
+        "cache": {"capacity": 1_000_000},
+    }
+
+
+def _tag(pair: KeyPair) -> str:
+    return hashlib.sha256(pair.chain.encode()).hexdigest()[:32]
+
+
+def _when(match: Json, *handlers: Json) -> Json:
+    return {"match": [match], "handle": handlers, "terminal": True}
+
+
+def _respond(status: int, body: str, headers: Json | None = None) -> Json:
+    return {"handler": "static_response", "status_code": status, "body": body, "headers": headers}
+
+
+def _redirect(scheme: str, host: str, settings: IngressNodeSettings) -> Json:
+    port, usual = (settings.https_port, 443) if scheme == "https" else (settings.http_port, 80)
+    origin = f"{scheme}://{host}" if port == usual else f"{scheme}://{host}:{port}"
+    return _respond(308, "", {"Location": [origin + "{http.request.uri}"]})
+
+
+def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) -> Iterator[Json]:
+    route, authority = frontend.route, frontend.transport.authority
+    if frontend.redirect_to:
+        yield _when(
+            match, _redirect("http" if route.tls == NO_TLS else "https", frontend.redirect_to, site.settings)
+        )
+        return
+    if route.allow:
+        allowed = {"remote_ip": {"ranges": [str(ip_network(each)) for each in route.allow]}}
+        yield _when(match | {"not": [allowed]}, _respond(403, "Your address is not allowed.\n"))
+    if (route.basic_auth and not frontend.credentials) or (authority and authority not in config.roots):
+        yield _when(match, _respond(503, "This route is not ready.\n"))
+        return
+    if route.basic_auth:
+        # Caddy's own handler spends about a second on bcrypt for each wrong guess, at the cost of all routes
+        known = {"header": {"Authorization": frontend.credentials}}
+        challenge = {"WWW-Authenticate": [f'Basic realm="{route.id}", charset="UTF-8"']}
+        yield _when(match | {"not": [known]}, _respond(401, "A password is required.\n", challenge))
+    prefix = route.path.rstrip("/") if route.strip_path else ""
+    rewrite = [{"handler": "rewrite", "strip_path_prefix": prefix}] if prefix else []
+    proxy = _proxy(_transport(frontend.transport, config, site), prefix, site)
+    if route.canary_percent:
+        # the id of a request is random
+        chosen = {"expression": f'{{http.request.uuid}} < "{0xFFFF * route.canary_percent // 100:04x}g"'}
+        yield _when(match | chosen, *rewrite, proxy | _upstreams(CANARY + frontend.pool, site))
+    yield _when(match, *rewrite, proxy | _upstreams(frontend.pool, site))
+
+
+def _resolver(site: Site) -> Json:
+    # over TCP, no response is truncated
+    return {"addresses": [f"tcp/127.0.0.1:{site.dns_port}"]}
+
+
+def _upstreams(pool: str, site: Site) -> Json:
+    return {
+        "dynamic_upstreams": {
+            "source": "srv",
+            "name": f"{pool}.{ZONE}",
+            "refresh": "250ms",
+            "resolver": _resolver(site),
+        }
+    }
+
+
+def _proxy(transport: Json, prefix: str, site: Site) -> Json:
+    own = {"Host": ["{http.request.hostport}"], "X-Real-Ip": ["{http.request.remote.host}"]}
+    own |= {"X-Forwarded-Prefix": [prefix]} if prefix else {}
+    # applications trust these headers, so clients must not set them
+    forged = [each for each in ("Forwarded", "X-Forwarded-Port", "X-Forwarded-Prefix") if each not in own]
+    return {
+        "handler": "reverse_proxy",
+        "transport": transport,
+        "load_balancing": {"try_duration": "5s", "try_interval": "100ms"},
+        "headers": {"request": {"set": own, "delete": forged}},
+    } | ({"stream_close_delay": "1h"} if site.keeps_streams else {})
+
+
+def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:
+    found: Json = {
+        "protocol": "http",
+        "resolver": _resolver(site),
+        "dial_timeout": "1500ms",
+        "compression": False,
+        # shorter than that of any common server: a POST fails if it meets the end of an idle connection
+        "keep_alive": {"idle_timeout": "1500ms", "max_idle_conns_per_host": 1024},
+        "versions": (["2"] if transport.authority else ["h2c", "2"]) if transport.is_http2 else ["1.1"],
+    }
+    if transport.authority:
+        roots = re.findall(r"BEGIN CERTIFICATE-+([^-]+)", config.roots[transport.authority])
+        found["tls"] = {
+            "server_name": transport.server_name,
+            "root_ca_pool": ["".join(each.split()) for each in roots],
+            "handshake_timeout": "10s",
+        }
+        if config.client is not None:
+            found["tls"] |= {
+                "client_certificate_file": CLIENT_FILE,
+                "client_certificate_key_file": CLIENT_FILE,
+            }
+    return found

@@ -1,0 +1,32 @@
+"""What the agent gives to the ingress process, and what that reports back. Pure."""
+
+from daemon.config.settings import IngressNodeSettings
+from daemon.model.base import Wire
+from daemon.model.ingress import IngressConfig, Requests, Upstream
+
+
+class Table(Wire, frozen=True, kw_only=True):
+    """All that the process knows."""
+
+    settings: IngressNodeSettings = IngressNodeSettings()
+    config_version: str = ""
+    config: IngressConfig = IngressConfig()
+    pools_version: str = ""
+    pools: dict[str, tuple[Upstream, ...]] = {}
+
+    @property
+    def is_needed(self) -> bool:
+        return bool(self.config.frontends)
+
+
+class Report(Wire, frozen=True, kw_only=True):
+    """The response of the process. The first three fields are as in `IngressReport`."""
+
+    version: str = ""
+    problem: str = ""
+    errors: dict[str, str] = {}
+    #: by route, since the agent has last asked for statistics.
+    requests: dict[str, Requests] = {}
+    seconds: float = 0.0
+    #: the version of encamp that the process runs.
+    release: str = ""

@@ -1,0 +1,108 @@
+"""Tells Caddy by DNS where the instances of a route are, without those on machines that have stopped responding.
+
+Theory: the servers need many seconds to notice a lost node, and Caddy keeps no health of dynamic upstreams. So this
+process probes each machine of the routes that are in use. A refused connection counts as a response.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import socket
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from ipaddress import ip_address
+from time import monotonic
+
+import dns.exception
+import dns.flags
+import dns.message
+import dns.rdatatype
+import dns.rrset
+
+from daemon.aio.scope import Scope
+from daemon.ingress.config import CANARY, ZONE
+from daemon.model.ingress import Upstream
+
+_PROBE_S, _PROBES_A_SECOND = 0.3, 500
+#: a machine is avoided when so many probes in a row have had no response, including the one that has just begun.
+_SILENT = 4
+_IN_USE_S, _DEADLINE_S = 10.0, 5.0
+#: Caddy's work for each request grows with the response. A larger pool is sampled anew for each query.
+_RECORDS_MAX = 64
+
+
+def chosen(pool: Sequence[Upstream], silent: Mapping[str, int], *, canaries: bool) -> list[Upstream]:
+    """If no machine responds, the probes may be wrong, and all are tried. Pure."""
+    allowed = [each for each in pool if canaries or not each.is_canary]
+    alive = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
+    return [each for each in alive if each.is_canary] or alive
+
+
+@lru_cache(8192)
+def _response(query: bytes, upstreams: tuple[Upstream, ...]) -> bytes:
+    """Both messages lack their id. The name of an instance is its address in hex. Raises: DNSException, ValueError."""
+    response = dns.message.make_response(dns.message.from_wire(b"\0\0" + query))
+    response.flags |= dns.flags.AA
+    (question,) = response.question
+    if question.rdtype == dns.rdatatype.SRV:
+        records = [f"0 0 {each.port} {ip_address(each.address).packed.hex()}.{ZONE}" for each in upstreams]
+    else:
+        address = ip_address(bytes.fromhex(question.name.labels[0].decode()))
+        is_asked = question.rdtype == (dns.rdatatype.A if address.version == 4 else dns.rdatatype.AAAA)
+        records = [str(address)] if is_asked else []
+    if records:
+        response.answer.append(dns.rrset.from_text_list(question.name, 0, "IN", question.rdtype, records))
+    return response.to_wire(max_size=65535)[2:]
+
+
+class Upstreams:
+    """The name server and the probes."""
+
+    def __init__(self) -> None:
+        self.pools: Mapping[str, Sequence[Upstream]] = {}
+        #: pool -> when Caddy has last asked for it.
+        self._asked: dict[str, float] = {}
+        #: address -> the probes since its last response.
+        self._silent: dict[str, int] = {}
+
+    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Respond to one query."""
+        with suppress(OSError, EOFError, ValueError, IndexError, dns.exception.DNSException):
+            async with asyncio.timeout(_DEADLINE_S):
+                query = await reader.readexactly(min(512, int.from_bytes(await reader.readexactly(2))))
+            # the first label follows the header. Reading it here lets the cache save the parsing, too
+            label = query[13 : 13 + query[12]].decode()
+            if (name := label.removeprefix(CANARY)) in self.pools:
+                self._asked[name] = monotonic()
+            found = chosen(self.pools.get(name, ()), self._silent, canaries=name != label)
+            some = random.sample(found, _RECORDS_MAX) if len(found) > _RECORDS_MAX else found
+            response = query[:2] + _response(query[2:], tuple(some))
+            writer.write(len(response).to_bytes(2) + response)
+        writer.close()
+
+    async def probe(self) -> None:
+        """Runs for ever."""
+        async with Scope("probes") as scope:
+            while True:
+                self._asked = {
+                    name: at_s for name, at_s in self._asked.items() if at_s > monotonic() - _IN_USE_S
+                }
+                ports = defaultdict(list)
+                for pool in (self.pools.get(name, ()) for name in self._asked):
+                    for each in pool if len({each.address for each in pool}) > 1 else ():
+                        ports[each.address].append(each.port)
+                self._silent = {address: self._silent.get(address, 0) + 1 for address in ports}
+                for address, own in ports.items():
+                    scope.spawn(self._connect(address, random.choice(own)), "probe")
+                await asyncio.sleep(max(_PROBE_S, len(ports) / _PROBES_A_SECOND))
+
+    async def _connect(self, address: str, port: int) -> None:
+        with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as sock:
+            sock.setblocking(False)
+            with suppress(ConnectionError):
+                async with asyncio.timeout(_DEADLINE_S):
+                    await asyncio.get_running_loop().sock_connect(sock, (address, port))
+            self._silent[address] = 0

@@ -1,0 +1,100 @@
+"""Rules for the routes of services. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from ipaddress import ip_network
+
+from daemon.jobspec.rules.policies import one_of
+from daemon.jobspec.rules.problem import Report
+from daemon.model.job import Job, TaskGroup
+from daemon.model.route import NO_TLS, TLS_MODES, Route
+from daemon.model.service import Service
+
+_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
+_HOST = re.compile(rf"(?=.{{1,253}}\Z)(?:{_LABEL}\.)*(?=[a-z]){_LABEL}")
+#: these characters have no special meaning in a URL, or for Caddy.
+_PATH = re.compile(r"/|(?=.{1,256}\Z)(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~@:+=,-]+)+")
+_VARIABLE = re.compile(r"[A-Za-z0-9_~./-]{1,128}")
+_CLAIMS_MAX, _NETWORKS_MAX = 100, 256
+
+
+def check_job_routes(job: Job, report: Report) -> None:
+    """The rules between the routes of a job."""
+    if not (claims := job.claims):
+        return
+    message = "the launches of a periodic or parameterized job cannot have routes, as they would claim the same requests"
+    report.need(job.periodic is None and job.parameterized_job is None, "", message)
+    report.need(len(claims) <= _CLAIMS_MAX, "", f"a job can have at most {_CLAIMS_MAX} routes and redirects")
+    for id_, count in Counter(each.route.id for each in claims).items():
+        report.need(
+            count == 1,
+            "",
+            f"two routes claim the requests for {id_}",
+            "give one of them another host or path",
+        )
+
+
+def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool, report: Report) -> None:
+    """`has_label`: the service's port is one of the group."""
+    message = "the name of a service with a route cannot be interpolated on the node"
+    report.need("${" not in service.name, "name", message, "use a variable of the job file instead")
+    report.need(not service.address, "address", "a route reaches only its own allocations", "remove address")
+    message = "a route needs the label of a port of its group or, in bridge mode, a port number"
+    is_inside = group.has_own_network and service.port_label.isdecimal()
+    report.need(
+        has_label or is_inside, "port", message, 'port = "http", with network { port "http" {} } in the group'
+    )
+    for at, route in enumerate(service.routes):
+        inner = report.below(f"route[{at}]")
+        check_route(route, inner)
+        if has_label and (route.allow or route.basic_auth):
+            message = (
+                f'clients that reach the port "{service.port_label}" on a node bypass allow and basic_auth'
+            )
+            inner.warn(
+                "", message, "use bridge mode without a port block, and give the service a port number"
+            )
+        if route.canary_percent and not (group.update and group.update.canary):
+            message = "canary_percent has no effect: the group has no canaries"
+            inner.warn("canary_percent", message, "set canary in the update block")
+
+
+def check_route(route: Route, report: Report) -> None:
+    advice = 'write a name such as "shop.example.com", in ASCII, without a scheme, port or wildcard'
+    for key, host in (("host", route.host), *(("redirect_from", each) for each in route.redirect_from)):
+        report.need(bool(_HOST.fullmatch(host)), key, f"{host[:260]!r} is not a valid host name", advice)
+    advice = 'write a prefix such as "/api", which also matches all paths below it'
+    report.need(
+        bool(_PATH.fullmatch(route.path)), "path", f"{route.path[:260]!r} is not a valid path", advice
+    )
+    if route.strip_path and route.path == "/":
+        report.warn("strip_path", "strip_path has no effect without a path")
+    is_variable = "/" in route.tls and bool(_VARIABLE.fullmatch(route.tls))
+    message = f'tls is "acme", "cluster", "none" or a variable\'s path with a slash, not {route.tls[:140]!r}'
+    report.need(route.tls in TLS_MODES or is_variable, "tls", message)
+    one_of(report, "protocol", route.protocol, ("http", "h2c"))
+    if route.basic_auth:
+        message = "basic_auth must be the path of a variable, whose items are user names with their passwords"
+        report.need(bool(_VARIABLE.fullmatch(route.basic_auth)), "basic_auth", message)
+        if route.tls == NO_TLS:
+            report.warn("basic_auth", 'with tls = "none", clients send their passwords unencrypted')
+    report.need(
+        0 <= route.canary_percent <= 100, "canary_percent", "canary_percent must be between 0 and 100"
+    )
+    report.need(
+        len(route.allow) <= _NETWORKS_MAX, "allow", f"allow can have at most {_NETWORKS_MAX} networks"
+    )
+    for each in route.allow[:_NETWORKS_MAX]:
+        report.need(
+            _is_network(each), "allow", f"{each[:60]!r} is not an address or a network such as 10.0.0.0/8"
+        )
+
+
+def _is_network(text: str) -> bool:
+    try:
+        ip_network(text)
+    except ValueError:
+        return False
+    return "%" not in text

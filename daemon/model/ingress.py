@@ -1,0 +1,147 @@
+"""What the servers store about ingress, and what they give to the ingress nodes. Pure."""
+
+from typing import NamedTuple
+
+from daemon.model.acl import Sealed
+from daemon.model.base import Wire
+from daemon.model.route import Route
+
+CHALLENGE_PATH = "/.well-known/acme-challenge/"
+
+
+class AcmeSettings(Wire, frozen=True, kw_only=True):
+    """The account at an ACME certificate authority."""
+
+    email: str = ""
+    directory: str = ""
+    #: PEM: the roots for the directory's own HTTPS; "": the public ones.
+    ca: str = ""
+    #: the name server for the check that a host name reaches this cluster; "": the leader's.
+    resolver: str = ""
+    skip_check: bool = False
+
+
+class IngressSettings(Wire, frozen=True, kw_only=True):
+    """The only row of its table."""
+
+    #: node id -> the hash of its secret, or the key with which it has joined. An id alone could be reused.
+    approved: dict[str, str] = {}
+    ui: Route | None = None
+    acme: AcmeSettings | None = None
+    #: the private key of the ACME account, and its thumbprint (RFC 7638).
+    secret: Sealed | None = None
+    thumbprint: str = ""
+
+
+class Attempts(Wire, frozen=True, kw_only=True):
+    """The attempts to get a certificate since the last success."""
+
+    checks: int = 0
+    orders: int = 0
+    #: by the time of day.
+    next_ns: int = 0
+    problem: str = ""
+
+
+class HostCertificate(Wire, frozen=True, kw_only=True):
+    """A certificate that the leader has obtained, or is trying to obtain."""
+
+    #: `acme/HOST`, `cluster/HOST`, or `connect/` for the one that ingress nodes show to the service mesh.
+    id: str
+    chain: str = ""
+    secret: Sealed | None = None
+    #: the URL of the directory, or the id of the root.
+    issuer: str = ""
+    issued_ns: int = 0
+    expires_ns: int = 0
+    attempts: Attempts = Attempts()
+
+    @property
+    def renew_ns(self) -> int:
+        return self.expires_ns - (self.expires_ns - self.issued_ns) // 3
+
+
+class KeyPair(Wire, frozen=True, kw_only=True):
+    """A certificate chain and its private key, in PEM."""
+
+    chain: str
+    key: str
+
+    def __repr__(self) -> str:
+        """Without the key."""
+        return "KeyPair()"
+
+
+class Transport(Wire, frozen=True, kw_only=True):
+    """How an ingress node connects to instances."""
+
+    is_http2: bool = False
+    #: for TLS: the certificate authority and the name of their certificates.
+    authority: str = ""
+    server_name: str = ""
+
+
+class Frontend(Wire, frozen=True, kw_only=True):
+    """A route as an ingress node serves it."""
+
+    route: Route
+    namespace: str = ""
+    job_id: str = ""
+    redirect_to: str = ""
+    #: the accepted values of `Authorization`, if the route has `basic_auth`.
+    credentials: tuple[str, ...] = ()
+    transport: Transport = Transport()
+    #: the key of its upstreams, which is also a DNS label.
+    pool: str = ""
+
+    def __repr__(self) -> str:
+        """Without the credentials."""
+        return f"Frontend({self.route.id})"
+
+
+class IngressConfig(Wire, frozen=True, kw_only=True):
+    """All whose change needs a reload of Caddy."""
+
+    frontends: tuple[Frontend, ...] = ()
+    #: by host name.
+    certificates: dict[str, KeyPair] = {}
+    #: PEM, by certificate authority.
+    roots: dict[str, str] = {}
+    client: KeyPair | None = None
+    thumbprint: str = ""
+
+
+class Upstream(NamedTuple):
+    """A healthy instance of a route."""
+
+    address: str
+    port: int
+    node_id: str = ""
+    is_canary: bool = False
+
+
+class Requests(NamedTuple):
+    """Counts the requests of a route. In the usage history, it takes the place of the first fields of a bucket."""
+
+    total: int = 0
+    #: responses with a status from 500.
+    errors: int = 0
+    #: the requests that count for the latency, which WebSockets do not.
+    timed: int = 0
+    duration_us: int = 0
+    slowest_us: int = 0
+
+
+class IngressReport(Wire, frozen=True, kw_only=True):
+    """What an ingress node tells the leader."""
+
+    http_port: int = 80
+    https_port: int = 443
+    #: of the configuration that Caddy has loaded.
+    version: str = ""
+    #: why it serves nothing, or an outdated configuration.
+    problem: str = ""
+    #: by route: what has gone wrong in the last minutes.
+    errors: dict[str, str] = {}
+    #: by route: requests a second; None: not measured yet.
+    rates: dict[str, float] | None = None

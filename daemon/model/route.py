@@ -1,0 +1,61 @@
+"""The `route` block of a service: which HTTP requests the ingress nodes send to it. Pure."""
+
+from typing import NamedTuple
+
+from daemon.model.base import Wire
+
+ROUTES_SINCE = 4
+#: the values of `tls` that are not the path of a variable.
+ACME, CLUSTER, NO_TLS = TLS_MODES = "acme", "cluster", "none"
+#: in an allocation with its own network, the port with this prefix accepts the ingress nodes for the port after it.
+PORT_PREFIX = "encamp-route-"
+#: the identity of the ingress nodes in the service mesh. No service can have an underscore in its name.
+INGRESS_IDENTITY = "default/_ingress"
+
+
+class Route(Wire, frozen=True, kw_only=True):
+    """The requests for a host name, or for a path of it."""
+
+    host: str = ""
+    path: str = "/"
+    strip_path: bool = False
+    tls: str = ACME
+    protocol: str = "http"
+    allow: tuple[str, ...] = ()
+    basic_auth: str = ""
+    redirect_from: tuple[str, ...] = ()
+    canary_percent: int = 0
+
+    @property
+    def id(self) -> str:
+        """Equal for routes that claim the same requests. Paths are matched without regard to case."""
+        return self.host + self.path.lower().rstrip("/")
+
+
+class Claim(NamedTuple):
+    """A route of a job, or one of the redirects to it. That of the web UI has no namespace or job."""
+
+    route: Route
+    namespace: str = ""
+    job_id: str = ""
+    group: str = ""
+    task: str = ""
+    service: str = ""
+    redirect_to: str = ""
+
+    def with_redirects(self) -> "list[Claim]":
+        route = self.route
+        return [
+            self,
+            *(
+                self._replace(route=Route(host=each, tls=route.tls), redirect_to=route.host)
+                for each in route.redirect_from
+            ),
+        ]
+
+
+def backend_name(namespace: str, job_id: str) -> str:
+    """The name that the allocations of a job prove to the ingress nodes. No service can have a dot in its name."""
+    import hashlib  # every command imports this module, and OpenSSL is slow to load
+
+    return hashlib.sha256(f"{namespace}/{job_id}".encode()).hexdigest()[:32] + ".route.encamp"

@@ -1,0 +1,156 @@
+"""The agent's part of an ingress node: passes the leader's routes to the ingress process, and its statistics back.
+
+While no leader responds, the last routes stay in effect, also after a restart or a reboot.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+from time import monotonic
+
+from msgspec.structs import replace
+
+import encamp
+from daemon.aio.futures import first
+from daemon.aio.signal import Signal
+from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest
+from daemon.config.settings import IngressNodeSettings
+from daemon.ingress.table import Report, Table
+from daemon.model.addresses import is_loopback
+from daemon.model.errors import EncampError
+from daemon.model.ingress import IngressReport
+from daemon.model.usage import Bucket, route_series
+from daemon.node.detached import DetachedProcess
+from daemon.node.identity import Identity
+from daemon.node.ports import ServerPort
+from daemon.node.usage.core import Key
+from plugins.python_command import find_program
+
+log = logging.getLogger("encamp.ingress")
+#: between two reports to the leader: with routes, without any, and while Caddy reloads.
+_REPORT_S, _IDLE_S, _RELOADING_S = 3.0, 60.0, 0.1
+_CALL_S, _RETRY_S = 5.0, 0.5
+
+
+class NodeIngress:
+    """Owned by the node agent, which runs `watch` and `keep_process`."""
+
+    def __init__(
+        self,
+        directory: Path,
+        settings: IngressNodeSettings,
+        node: Identity,
+        server: ServerPort,
+        record: Callable[[Key, Bucket], None],
+    ) -> None:
+        self._settings = settings
+        self._node = node
+        self._server = server
+        self._record = record
+        self._process = DetachedProcess(directory, "daemon.ingress", "the ingress process", Table, Report)
+        self._table = self._process.stored() if settings.enabled else Table()
+        self._given: Table | None = None
+        self._caddy = self._table.settings.caddy
+        self._changed = Signal()
+        self._report = IngressReport(http_port=settings.http_port, https_port=settings.https_port)
+        #: by (namespace, job, route): the `Requests` since the agent has started.
+        self.totals: dict[tuple[str, str, str], Bucket] = {}
+
+    @property
+    def _pause_s(self) -> float:
+        if self._report.version != self._table.config_version and not self._report.problem:
+            return _RELOADING_S
+        return _REPORT_S if self._table.is_needed else _IDLE_S
+
+    async def watch(self) -> None:
+        """Follow the leader."""
+        while self._settings.enabled:
+            table, wait_s = self._table, self._pause_s
+            request = IngressWatchRequest(
+                node_id=self._node.node_id,
+                secret_id=self._node.secret_id,
+                config_version=table.config_version,
+                pools_version=table.pools_version,
+                report=self._report,
+                max_query_time_ns=int(wait_s * 1e9),
+            )
+            try:
+                news = await self._server.call(NODE_WATCH_INGRESS, request, timeout_s=wait_s + _CALL_S)
+            except EncampError as error:
+                log.debug("cannot read the routes: %s", error)
+                await asyncio.sleep(_RETRY_S)
+                continue
+            if news.config is not None:
+                table = replace(table, config=news.config, config_version=news.config_version)
+            if news.pools is not None:
+                # here, the loopback address of another node would lead to somebody else's port
+                own = "", self._node.node_id
+                pools = {
+                    name: tuple(each for each in pool if each.node_id in own or not is_loopback(each.address))
+                    for name, pool in news.pools.items()
+                }
+                table = replace(table, pools=pools, pools_version=news.pools_version)
+            if table is not self._table:
+                self._table = table
+                self._changed.notify()
+
+    async def keep_process(self) -> None:
+        """Give the process each new table, and start it again if it ends. Runs for ever."""
+        due_s = 0.0
+        while True:
+            seen = self._changed.value
+            try:
+                await self._update()
+                if self._table.is_needed and monotonic() >= due_s:
+                    self._count(await self._process.stats())
+                    due_s = monotonic() + _REPORT_S / 2
+            except OSError as error:
+                problem = str(error) or "the ingress process does not respond"
+                if problem != self._report.problem and self._table.is_needed:
+                    log.warning("this node cannot serve routes: %s", problem)
+                self._given, self._report = None, replace(self._report, problem=problem, rates=None)
+            ended = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
+            await first(self._changed.wait_past(seen, self._pause_s), *ended)
+
+    async def _update(self) -> None:
+        """Raises: OSError."""
+        table, process = self._table, self._process
+        program = find_program(self._settings.caddy)
+        missing = (
+            f"Caddy is not installed: there is no program {self._settings.caddy!r}" if program is None else ""
+        )
+        if table is self._given and process.is_stored and not process.has_ended.is_set():
+            report = await process.status()
+        else:
+            # a running Caddy must get new instances even while its package is being replaced
+            self._caddy = program or self._caddy
+            full = replace(table, settings=replace(self._settings, caddy=self._caddy))
+            report, self._given = await process.load(full), table
+            if table.is_needed and report.release != encamp.__version__:
+                log.info("replacing the ingress process of version %s", report.release)
+                await process.kill()
+                report = await process.load(full)
+        if not table.is_needed:
+            report = Report(version=table.config_version, problem=missing)
+        problem = report.problem and (missing or report.problem)
+        self._report = replace(self._report, version=report.version, problem=problem, errors=report.errors)
+
+    def _count(self, report: Report) -> None:
+        totals = {}
+        for frontend in self._table.config.frontends:
+            key = frontend.namespace, frontend.job_id, frontend.route.id
+            totals[key] = self.totals.get(key, Bucket())
+            if new := report.requests.get(frontend.route.id):
+                totals[key] = totals[key].merged(Bucket(*new))
+                self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
+        self.totals = totals
+        rates = {id_: each.total / report.seconds for id_, each in report.requests.items()}
+        self._report = replace(self._report, rates=rates)
+
+    async def close(self, *, stop_serving: bool) -> None:
+        if stop_serving:
+            await self._process.kill()
+        self._process.close()

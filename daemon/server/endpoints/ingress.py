@@ -1,0 +1,176 @@
+"""Route.* and Ingress.*, and the query with which ingress nodes follow the routes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.jobspec.rules.problem import Report
+from daemon.jobspec.rules.routes import check_route
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.ingress import IngressConfig
+from daemon.model.route import ACME, NO_TLS, Route
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.node_secret import authenticate
+from daemon.server.config import ServerConfig
+from daemon.server.context import ServerContext
+from daemon.server.ingress.certificates import AUTHORITY
+from daemon.server.ingress.status import Status
+from daemon.server.leader import Leader
+from daemon.server.queries import check_namespace, find, listed, namespace_of
+from daemon.state.commands import CertificatesUpdate, Command, IngressAcmePut, IngressApprove, IngressUiPut
+from daemon.state.routes import proof_of
+
+_WAIT_MAX_S = 60.0
+#: the failed orders after which only an operator can cut the wait short: all namespaces share the rate limits.
+_RETRIES_MAX = 5
+_UNAPPROVED = "unapproved"
+
+
+class IngressEndpoints:
+    """The handlers."""
+
+    def __init__(self, context: ServerContext, config: ServerConfig, leader: Callable[[], Leader]) -> None:
+        self._context = context
+        self._config = config
+        self._leader = leader
+
+    def _status(self) -> Status:
+        return Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
+
+    async def _propose(self, command: Command) -> api.Empty:
+        return api.Empty(
+            index=(await self._context.propose(replace(command, time_ns=self._context.clock.now_ns()))).index
+        )
+
+    @handles(api.ROUTE_LIST)
+    async def list(self, request: api.RouteListRequest, call: Call) -> api.RouteListResponse:
+        """The route of the web UI is listed for operators."""
+        check_namespace(self._context.state, request, call)
+        status, is_listed = self._status(), listed(request, call)
+        routes = (
+            status.route(each)
+            for each in self._leader().routes.backends.values()
+            if request.host in ("", each.claim.route.host)
+            and request.job in ("", each.claim.job_id)
+            and (is_listed(each.claim.namespace) if each.claim.job_id else call.rights.has("operator:read"))
+        )
+        return api.RouteListResponse(index=self._context.state.index, routes=tuple(routes))
+
+    @handles(api.ROUTE_RETRY)
+    async def retry(self, request: api.RouteRetryRequest, call: Call) -> api.Empty:
+        """Raises: NotFound, Conflict."""
+        routes, is_operator = self._leader().routes, call.rights.has("operator:write")
+        routes.refresh()
+        owners = {
+            each.claim.namespace for each in routes.backends.values() if each.claim.route.host == request.host
+        }
+        if not (namespace_of(request.namespace) in owners or (owners and is_operator)):
+            raise NotFound(f"there is no route for {request.host[:260]!r}")
+        row = self._context.state.routes.certificates.get(f"{ACME}/{request.host}")
+        if row is None or not row.attempts.next_ns:
+            raise Conflict(
+                f"no attempt to get a certificate for {request.host} is waiting; see `encamp route status`"
+            )
+        if row.attempts.orders >= _RETRIES_MAX and not is_operator:
+            raise Conflict(
+                f"{row.attempts.orders} orders have failed; wait for the next attempt, or ask an operator"
+            )
+        return await self._propose(
+            CertificatesUpdate(time_ns=0, attempts={row.id: replace(row.attempts, checks=0, next_ns=0)})
+        )
+
+    @handles(api.INGRESS_ROOT)
+    async def root(self, request: api.Query, call: Call) -> api.IngressRootResponse:
+        """Raises: NotFound."""
+        if (authority := self._context.state.table("authorities").get(AUTHORITY)) is None:
+            raise NotFound("the certificate authority for routes is created when a route first needs it")
+        return api.IngressRootResponse(index=authority.modify_index, root=authority.signing_root.certificate)
+
+    @handles(api.INGRESS_STATUS)
+    async def status(self, request: api.Query, call: Call) -> api.IngressStatusResponse:
+        state, settings = self._context.state, self._context.state.routes.settings
+        return api.IngressStatusResponse(
+            index=state.index, nodes=tuple(self._status().nodes), acme=settings.acme, ui=settings.ui
+        )
+
+    @handles(api.INGRESS_APPROVE)
+    async def approve(self, request: api.IngressApproveRequest, call: Call) -> api.Empty:
+        """A node that was garbage collected may come back, so its approval can be revoked by its id. Raises:
+        NotFound."""
+        if request.revoke and request.id in self._context.state.routes.settings.approved:
+            return await self._propose(IngressApprove(time_ns=0, node_id=request.id))
+        node = find(self._context.state, "node", request.id)
+        return await self._propose(
+            IngressApprove(time_ns=0, node_id=node.id, proof="" if request.revoke else proof_of(node))
+        )
+
+    @handles(api.INGRESS_ACME)
+    async def acme(self, request: api.IngressAcmeRequest, call: Call) -> api.Empty:
+        """Raises: InvalidInput."""
+        if (acme := request.acme) is None:
+            return await self._propose(IngressAcmePut(time_ns=0))
+        for text, form, what in (
+            (acme.email, r"[^@\s,]{1,64}@[^@\s,]{1,253}", "an email address"),
+            (acme.directory, r"https://\S{1,1000}", "the https URL of an ACME directory"),
+            (
+                acme.resolver,
+                r"|(\d+(\.\d+){3}|\[[0-9a-f:]+\])(:\d{1,5})?",
+                "a name server such as 10.0.0.1 or [fd00::1]:53",
+            ),
+        ):
+            if not re.fullmatch(form, text):
+                raise InvalidInput(f"{text[:100]!r} is not {what}")
+        return await self._propose(
+            await self._leader().certificates.register(acme, accepts_terms=request.accept_terms)
+        )
+
+    @handles(api.INGRESS_UI)
+    async def ui(self, request: api.IngressUiRequest, call: Call) -> api.Empty:
+        """Raises: InvalidInput, Conflict."""
+        if (route := request.route) is not None:
+            check_route(route, report := Report())
+            is_plain = (
+                route == Route(host=route.host, tls=route.tls, allow=route.allow) and route.tls != NO_TLS
+            )
+            report.need(is_plain, "", 'it can have only host, allow, and a tls other than "none"')
+            is_secure = self._config.acl.enabled and bool(self._config.inherited.get("tls.auto"))
+            report.need(
+                is_secure, "", "the servers need acl.enabled and tls.auto, which `encamp cluster init` sets"
+            )
+            if report.problems:
+                raise InvalidInput(
+                    "the route of the web UI was refused: " + "; ".join(map(str, report.problems))
+                )
+        return await self._propose(IngressUiPut(time_ns=0, route=route))
+
+    @handles(api.NODE_WATCH_INGRESS)
+    async def watch(self, request: api.IngressWatchRequest, call: Call) -> api.IngressWatchResponse:
+        """A node that is not approved gets no routes. Raises: NotFound, PermissionDenied."""
+        context, wait_s = self._context, min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
+        until_s, known = context.clock.mono_s() + wait_s, (request.config_version, request.pools_version)
+        authenticate(context.state, request.node_id, request.secret_id)
+        self._leader().routes.heard(request.node_id, request.report, wait_s)
+        while True:
+            routes = self._leader().routes
+            if not routes.pools_version:
+                routes.refresh()
+            is_approved = routes.is_approved(authenticate(context.state, request.node_id, request.secret_id))
+            versions = (
+                (routes.config_version, routes.pools_version) if is_approved else (_UNAPPROVED, _UNAPPROVED)
+            )
+            if versions != known or (left_s := until_s - context.clock.mono_s()) <= 0:
+                break
+            await routes.changed.wait_past(routes.changed.value, left_s)
+        config, pools = (routes.config, routes.pools) if is_approved else (IngressConfig(), {})
+        return api.IngressWatchResponse(
+            index=context.state.index,
+            config_version=versions[0],
+            pools_version=versions[1],
+            config=config if versions[0] != known[0] else None,
+            pools=pools if versions[1] != known[1] else None,
+        )

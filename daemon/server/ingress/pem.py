@@ -1,0 +1,70 @@
+"""Reads and checks certificates that come from outside. Pure.
+
+This module loads `cryptography.x509`, so import it where it is used.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import NamedTuple
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization as forms
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput
+from daemon.model.ingress import KeyPair
+
+_PEM = forms.Encoding.PEM
+
+
+class Checked(NamedTuple):
+    """A certificate that fits its key."""
+
+    pair: KeyPair
+    names: frozenset[str]
+    expires_ns: int
+
+    def covers(self, host: str) -> bool:
+        return host in self.names or f"*.{host.partition('.')[2]}" in self.names
+
+
+def new_key(seed: bytes) -> tuple[str, str]:
+    """A private key and its public key, from 31 random bytes."""
+    key = ec.derive_private_key(int.from_bytes(seed) + 1, ec.SECP256R1())
+    private = key.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption())
+    return private.decode(), key.public_key().public_bytes(
+        _PEM, forms.PublicFormat.SubjectPublicKeyInfo
+    ).decode()
+
+
+@lru_cache(4096)
+def checked(chain: str, key: str) -> Checked:
+    """The pair is written anew, without any other text of its files. Raises: InvalidInput."""
+    try:
+        certificates = x509.load_pem_x509_certificates(chain.encode())
+        leaf = certificates[0]
+        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        public = leaf.public_key()
+    except Exception:
+        raise InvalidInput(
+            "the item `certificate` must be a PEM chain that begins with a certificate for host names"
+        ) from None
+    try:
+        # the key is not used here, and validating a huge one would block the leader
+        private = forms.load_pem_private_key(key.encode(), None, unsafe_skip_rsa_key_validation=True)
+    except Exception:
+        raise InvalidInput("the item `key` must be a private key in PEM, without a password") from None
+    if private.public_key() != public:
+        raise InvalidInput("the key does not belong to the first certificate")
+    if getattr(private, "key_size", 0) > 4096:
+        raise InvalidInput("a key of more than 4096 bits would slow down the ingress nodes")
+    pair = KeyPair(
+        chain=b"".join(each.public_bytes(_PEM) for each in certificates).decode(),
+        key=private.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption()).decode(),
+    )
+    expires_ns = min(int(leaf.not_valid_after_utc.timestamp()) * NS_PER_S, 2**62)
+    return Checked(
+        pair, frozenset(each.lower() for each in names.get_values_for_type(x509.DNSName)), expires_ns
+    )

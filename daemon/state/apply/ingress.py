@@ -1,0 +1,62 @@
+"""Apply: ingress nodes, the ACME account, and the certificates of routes. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.model.errors import Conflict
+from daemon.model.ingress import Attempts, HostCertificate
+from daemon.model.route import Claim
+from daemon.state.apply.acl import key_fault
+from daemon.state.apply.draft import Draft, applies
+from daemon.state.commands import CertificatesUpdate, IngressAcmePut, IngressApprove, IngressUiPut
+from daemon.state.routes import Routes
+
+
+def _set(draft: Draft, **fields: Any) -> None:
+    draft.put(draft.tables.ingress, replace(Routes(draft.tables).settings, **fields))
+
+
+@applies(IngressApprove)
+def apply_approve(draft: Draft, command: IngressApprove) -> None:
+    approved = Routes(draft.tables).settings.approved | {command.node_id: command.proof}
+    _set(draft, approved={id_: proof for id_, proof in sorted(approved.items()) if proof})
+
+
+@applies(IngressAcmePut)
+def apply_acme(draft: Draft, command: IngressAcmePut) -> None:
+    """New settings may have removed the cause of failures, so all are retried at once."""
+    draft.changes.result = key_fault(draft, command.secret)
+    if draft.changes.result is None:
+        _set(draft, acme=command.acme, secret=command.secret, thumbprint=command.thumbprint)
+        rows = draft.tables.certificates
+        for row in sorted(
+            (each for each in rows.values() if each.attempts.next_ns), key=lambda each: each.id
+        ):
+            draft.put(rows, replace(row, attempts=Attempts()))
+
+
+@applies(IngressUiPut)
+def apply_ui(draft: Draft, command: IngressUiPut) -> None:
+    if command.route is not None and (found := Routes(draft.tables).conflicts([Claim(command.route)])):
+        draft.changes.result = Conflict(found[0])
+    else:
+        _set(draft, ui=command.route)
+
+
+@applies(CertificatesUpdate)
+def apply_certificates(draft: Draft, command: CertificatesUpdate) -> None:
+    rows = draft.tables.certificates
+    draft.changes.result = next(
+        filter(None, (key_fault(draft, each.secret) for each in command.issued)), None
+    )
+    if draft.changes.result is not None:
+        return
+    for id_ in command.deleted:
+        draft.remove(rows, id_)
+    for row in command.issued:
+        draft.put(rows, row)
+    for id_, attempts in command.attempts.items():
+        draft.put(rows, replace(rows.get(id_) or HostCertificate(id=id_), attempts=attempts))

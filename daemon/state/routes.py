@@ -1,0 +1,80 @@
+"""Who has which host names, and which nodes may serve them. Pure.
+
+Theory: the latest version of a job claims requests. A stopped job claims none, but keeps its host names for its
+namespace.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from daemon.model.ingress import IngressSettings
+from daemon.model.job import Job
+from daemon.model.join_token import hash_secret
+from daemon.model.node import Node
+from daemon.model.route import Claim
+from daemon.model.service import Service
+from daemon.state.tables import Tables
+
+
+def proof_of(node: Node) -> str:
+    return hash_secret(node.secret_id.encode()).hex()
+
+
+class Routes:
+    """A view of the tables."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        self.settings = tables.ingress.get("") or IngressSettings()
+        self.certificates = tables.certificates
+        #: of the jobs that have routes, including stopped ones.
+        self.claims = tables.job_index.claims
+
+    def is_approved(self, node: Node) -> bool:
+        proof = self.settings.approved.get(node.id, "")
+        key = self._tables.keys.get(proof)
+        return proof == proof_of(node) or (key is not None and key.node_id == node.id)
+
+    def others(self, claim: Claim) -> Iterator[Claim]:
+        """The claims of others on the same host name."""
+        host, ui = claim.route.host, self.settings.ui
+        if ui is not None and ui.host == host and claim.job_id:
+            yield Claim(ui)
+        for key in sorted(self._tables.job_index.hosts.get(host, set()) - {(claim.namespace, claim.job_id)}):
+            yield from (each for each in self.claims[key] if each.route.host == host)
+
+    def conflicts(self, claims: Iterable[Claim]) -> list[str]:
+        """Why these claims cannot be granted. No message names another namespace."""
+        found = []
+        for claim in claims:
+            for other in self.others(claim):
+                job = self._tables.jobs.get((other.namespace, other.job_id))
+                if other.namespace != claim.namespace:
+                    owner = "the web UI" if job is None else "another namespace" if claim.job_id else "a job"
+                    found.append(f"route: the host name {claim.route.host} belongs to {owner}")
+                elif other.route.id == claim.route.id and job is not None and not job.stop:
+                    found.append(
+                        f"route: job {job.id!r} has the requests for {claim.route.id}; stop it, or use another "
+                        f"host or path"
+                    )
+        return list(dict.fromkeys(found))
+
+    def without_conflicts(self, job: Job) -> Job:
+        """An earlier version without the routes that others have taken since."""
+        if not self.conflicts(job.claims):
+            return job
+
+        def kept(service: Service) -> Service:
+            routes = (
+                each for each in service.routes if not self.conflicts(Claim(each, *job.key).with_redirects())
+            )
+            return replace(service, routes=tuple(routes))
+
+        groups = []
+        for group in job.task_groups:
+            tasks = tuple(replace(task, services=tuple(map(kept, task.services))) for task in group.tasks)
+            groups.append(replace(group, services=tuple(map(kept, group.services)), tasks=tasks))
+        return replace(job, task_groups=tuple(groups))
