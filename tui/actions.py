@@ -111,6 +111,7 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('events')", "9,V", "events"),
     Action("page('services')", "0", "services"),
     Action("page('variables')", "v", "variables"),
+    Action("page('routes')", "", "routes"),
     Action("page('alerts')", "", "alerts"),
     Action("page('volumes')", "", "volumes"),
     Action("page('namespaces')", "", "namespaces"),

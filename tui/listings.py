@@ -10,6 +10,7 @@ from daemon.api.acl import TOKENS
 from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.csi import CSI_LIST
+from daemon.api.ingress import ROUTE_LIST
 from daemon.api.namespaces import NAMESPACES
 from daemon.api.node_pools import NODE_POOLS
 from daemon.api.operation import Operation
@@ -20,6 +21,7 @@ from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.text import clean, field_text
 from daemon.cli.views.alerts import severity
+from daemon.cli.views.ingress import certificate
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.quota import QuotaResources
 from tui.details import facts
@@ -127,16 +129,19 @@ class VariablePage(ListingPage):
             self.app.toast("reveal the value with enter first")
 
 
-class AlertsPage(ListingPage):
+class PolledPage(ListingPage):
+    """Its rows also change without a change of the state."""
+
+    def _read_if_stale(self) -> None:
+        self._index = -1
+        super()._read_if_stale()
+
+
+class AlertsPage(PolledPage):
     """The current alerts. A row stands for its job or node, too."""
 
     def __init__(self) -> None:
         super().__init__("Alerts", "alerts", "alerts", _alerts)
-
-    def _read_if_stale(self) -> None:
-        # a disk or a server fails without a change of the state
-        self._index = -1
-        super()._read_if_stale()
 
     def open_row(self, grid: Grid) -> None:
         """Open the job or the node, or else show the whole text."""
@@ -153,6 +158,15 @@ async def _alerts(app: Host) -> list[Row]:
          "text": "\n".join(map(clean, (each.summary, *each.details)))}
         for page in await app.runner.pages(ALERT_LIST, app.namespace)
         for each in page.alerts
+    ]  # fmt: skip
+
+
+async def _routes(app: Host) -> list[Row]:
+    return [
+        {"id": each.id, "url": each.url, "status": each.status, "job": each.job_id, "namespace": each.namespace,
+         "instances": each.instances, "requests": each.requests_per_second,
+         "certificate": certificate(each, app.now_ns())}
+        for each in (await app.runner.ask(ROUTE_LIST, app.namespace)).routes
     ]  # fmt: skip
 
 
@@ -259,6 +273,7 @@ def tasks_page(target: Mapping[str, str]) -> Page:
 
 LISTINGS: dict[str, Callable[[], Page]] = {
     "alerts": AlertsPage,
+    "routes": lambda: PolledPage("Routes", "routes", "routes", _routes),
     "variables": partial(ListingPage, "Variables", "variables", "variables", _variables),
     "volumes": partial(ListingPage, "Volumes", "volumes", "volumes", _volumes),
     "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespaces", _namespaces),

@@ -105,6 +105,11 @@ def page_of(target: Mapping[str, str]) -> Page | None:
             return text_page(target["eval"][:8], target, "eval", "status", target["eval"], is_prose=True)
         case "deployment":
             return text_page(target["deployment"][:8], target, "deployment", "status", target["deployment"])
+        case "route":
+            about = Pane(
+                "Status", command=("route", "status", target["route"]), again="always", is_prose=True
+            )
+            return Page(target["name"], [about, _usage("route", target["route"])], target)
         case "service":
             command = ("service", "info", target["service"])
             panes = [Pane("Instances", command=command), Pane("Details", command=(*command, "-verbose"))]

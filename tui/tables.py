@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from daemon.api.resource import PlainResource, label_of
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.cli.text import clean, size, span
+from daemon.cli.text import clean, size, span, status
 from daemon.cli.views.alerts import STYLES
 from tui import formatting
 from tui.formatting import Styled
@@ -244,6 +244,14 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _optional("algorithm", "Algorithm", 10, "default"),
         _text("join_key", "Join key", 8, 1),
         _text("description", "Description", 20, grows=True),
+    ),
+    "routes": (
+        _text("url", "URL", 30, grows=True),
+        Column("status", "Status", 11, lambda row, now: status(row["status"])),
+        _text("job", "Job", 16),
+        _text("instances", "Instances", 9, 1),
+        _text("requests", "Requests/s", 10),
+        _text("certificate", "Certificate", 24, 1),
     ),
     "alerts": (
         Column("status", "Status", 8, lambda row, now: Styled(row["status"], STYLES[row["status"]])),

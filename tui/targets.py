@@ -57,6 +57,8 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
         about = {"job": row["job"], "namespace": row["namespace"]} if row["job"] else {}
         about |= {"node": row["node"], "node_name": row["node"][:8]} if row["node"] else {}
         return {**about, "alert": id_, "name": row["job"] or id_}
+    if table == "routes":
+        return {"route": row["url"], "namespace": row["namespace"], "name": id_}
     if table == "volumes":
         return {"volume": id_, "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
     if table in _NAMED:
@@ -72,6 +74,7 @@ _STATUS_COMMANDS = {
     "deployment": "deployment status",
     "service": "service info",
     "volume": "volume status",
+    "route": "route status",
     "scope": "namespace status",
     "pool": "node pool info",
     "quota": "quota status",

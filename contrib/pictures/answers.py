@@ -11,11 +11,13 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api.allocs import TaskUsage
+from daemon.api.ingress import RouteStatus
 from daemon.api.operation import Operation
 from daemon.model.acl import TokenStub
 from daemon.model.alert import Alert
 from daemon.model.job import Job
 from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
+from daemon.model.route import Route
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.variable import Variable, VariableStub
 from daemon.model.volume import DynamicVolume
@@ -65,6 +67,8 @@ class Answers:
                 "namespaces": (Namespace(name="default"), Namespace(name="shop", quota="shop", description="The shop"))
             },
             "NodePool.List": {"node_pools": (NodePool(name="default"), NodePool(name="gpu", description="Training"))},
+            "Route.List": {"routes": (RouteStatus(id="shop.example.com", url="http://shop.example.com/", status="ready",
+                                                  route=Route(), namespace="default", job_id="shop", instances=3),)},
             "Alert.List": {"alerts": (Alert(id="cluster/server/s3", summary="server s3 is down"),)},
             "Quota.ListQuotaSpecs": {"quotas": (QuotaSpec(name="shop", limits=(limit,)),)},
             "Quota.ListQuotaUsages": {"usages": (QuotaUsage(name="shop", used={"europe": used}),)},

@@ -60,6 +60,7 @@ SCREENS = {
     "volume": ": =volumes enter enter",
     "namespaces": ": =namespaces enter j",
     "pools": ": =pools enter j",
+    "routes": ": =routes enter",
     "alerts": ": =alerts enter",
     "quotas": ": =quotas enter",
     "tokens": ": =tokens enter j",

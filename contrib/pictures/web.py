@@ -15,7 +15,7 @@ from tests.support.browser import chromium
 
 #: name -> the width, and the colour scheme.
 STYLES = {"light": (1280, "light"), "dark": (1280, "dark"), "phone": (390, "light")}
-_LISTS = "alerts jobs allocations deployments evaluations services variables clients topology servers"
+_LISTS = "alerts jobs allocations deployments evaluations services routes variables clients topology servers"
 _JOB, _VARIABLE = "jobs/{job}@default", "variables/var/nomad/jobs/web@default"
 #: name -> the path below /ui/, and the buttons to press there.
 VIEWS = {

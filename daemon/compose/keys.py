@@ -28,6 +28,15 @@ REFUSED = {
 }
 _TEXTS, _TEXT_OR_MORE = each_of(f.text), each_of(f.text, or_one=True)
 _PAIRS = named(f.text, f.assignment)
+_ROUTE = keyed(
+    {
+        **forms(f.text, "host path tls protocol basic_auth"),
+        **forms(_TEXT_OR_MORE, "allow redirect_from"),
+        "port": f.integer,
+        "strip_path": f.flag,
+    },
+    lambda value, _: {"host": f.text(value)},
+)
 
 
 def _mount(value: Value, folder: str) -> Value:
@@ -154,7 +163,9 @@ SERVICE: dict[str, Form] = {
     "ulimits": named(_LIMIT),
     "logging": keyed({"driver": f.text, "options": _PAIRS}),
     "extends": keyed({"service": f.text, "file": f.path}, lambda value, _: {"service": f.text(value)}),
-    "x-encamp": keyed({**forms(f.flag, "once stateless"), "actions": named(f.words)}),
+    "x-encamp": keyed(
+        {**forms(f.flag, "once stateless"), "actions": named(f.words), "route": each_of(_ROUTE, or_one=True)}
+    ),
 }
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),

@@ -136,8 +136,12 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
             )
             for each in service.routes
         )
-        default = (_ROUTE_CHECK,) if service.port_label else ()
-        service = msgspec.structs.replace(service, routes=tuple(routes), checks=service.checks or default)
+        default = (
+            (_ROUTE_CHECK,)
+            if service.port_label and all(each.type == "script" for each in service.checks)
+            else ()
+        )
+        service = msgspec.structs.replace(service, routes=tuple(routes), checks=service.checks + default)
     checks = tuple(_check(check, name) for check in service.checks)
     return msgspec.structs.replace(service, name=name, checks=checks)
 

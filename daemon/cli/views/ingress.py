@@ -26,8 +26,8 @@ from daemon.cli.views.usage import missing
 from daemon.model.base import NS_PER_S
 from daemon.model.usage import Window
 
-COLUMNS = ("URL", "Job", "Status", "Instances", "Requests/s", "Certificate")
-NO_ROUTES = "No job has a route; see `encamp help https`"
+_COLUMNS = ("URL", "Job", "Status", "Instances", "Requests/s", "Certificate")
+_NO_ROUTES = "No job has a route; see `encamp help https`"
 
 
 def _job(found: RouteStatus) -> str:
@@ -36,14 +36,14 @@ def _job(found: RouteStatus) -> str:
     return found.job_id if found.namespace == "default" else f"{found.job_id}@{found.namespace}"
 
 
-def _certificate(found: RouteStatus, now_ns: int) -> str:
+def certificate(found: RouteStatus, now_ns: int) -> str:
     if found.certificate is None or not found.certificate.source:
         return "none"
     left_s = found.certificate.expires - now_ns // NS_PER_S
     return f"{found.certificate.source}, " + (f"{span(left_s)} left" if left_s > 0 else "expired")
 
 
-def cells(found: RouteStatus, now_ns: int) -> list[Cell]:
+def _cells(found: RouteStatus, now_ns: int) -> list[Cell]:
     instances = "redirect" if found.redirect_to else str(found.instances)
     return [
         found.url,
@@ -51,32 +51,35 @@ def cells(found: RouteStatus, now_ns: int) -> list[Cell]:
         status(found.status),
         instances,
         f"{found.requests_per_second:g}",
-        _certificate(found, now_ns),
+        certificate(found, now_ns),
     ]
 
 
 def routes(found: Sequence[RouteStatus], now_ns: int) -> Report:
     if not found:
-        return [NO_ROUTES]
+        return [_NO_ROUTES]
     hint = (
         ["", "`encamp route status HOST` explains the problems."]
         if any(each.problems for each in found)
         else []
     )
-    return [*table(COLUMNS, [cells(each, now_ns) for each in found]), *hint]
+    return [*table(_COLUMNS, [_cells(each, now_ns) for each in found]), *hint]
 
 
 def route(found: RouteStatus, now_ns: int) -> Report:
     at_ns = found.certificate.next_attempt * NS_PER_S if found.certificate else 0
     more = [
-        ("Next Attempt" if found.problems else "Renewal", iso(at_ns) if at_ns else ""),
+        (
+            "Next Attempt" if found.certificate and found.certificate.problem else "Renewal",
+            iso(at_ns) if at_ns else "",
+        ),
         ("Service", found.service),
         ("Redirects To", found.redirect_to),
         ("Allow", ", ".join(found.route.allow)),
         ("Basic Auth", found.route.basic_auth),
     ]
     return [
-        *pairs([*zip(COLUMNS, cells(found, now_ns), strict=True), *(each for each in more if each[1])]),
+        *pairs([*zip(_COLUMNS, _cells(found, now_ns), strict=True), *(each for each in more if each[1])]),
         *section("Problems", list(map(clean, found.problems))),
         *section("Recent Errors", list(map(clean, found.errors))),
     ]

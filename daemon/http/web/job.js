@@ -9,6 +9,7 @@ import { jobLogs } from "./logs.js";
 import { deploymentBadge, listing } from "./lists.js";
 import { to } from "./page.js";
 import { instances } from "./services.js";
+import { routeTable } from "./routes.js";
 import { usageCard } from "./usage.js";
 import { ago, badge, card, diff, empty, facts, heading, link, meter, mono, muted, notice, outside, pairs, source, table, tabs } from "./widgets.js";
 
@@ -32,7 +33,7 @@ export async function job(page, name, tab) {
   tab = TABS.includes(tab) ? tab : "";
   page.title = id;
   const read = (part, query) => page.get(path`job/${id}` + part, { namespace, ...query });
-  let job, why, deployment, more;
+  let job, why, deployment, more, routes;
   if (!(await optional(read("")))) {
     // the history outlasts its job; without one, this request shows why the job cannot be read
     more = await readFailures(page, namespace, id, more);
@@ -41,6 +42,8 @@ export async function job(page, name, tab) {
 
   async function load() {
     [job, why, deployment] = await Promise.all([read(""), read("/why"), read("/deployment")]);
+    const services = (job.TaskGroups ?? []).flatMap((group) => [group, ...(group.Tasks ?? [])]).flatMap((each) => each.Services ?? []);
+    routes = !tab && services.some((each) => each.Routes?.length) && (await page.get("routes", { namespace, job: id }));
     if (tab === "versions") more = await read("/versions", { diffs: true });
     if (tab === "definition") more = await definition(page, job);
     if (tab === "failures") more = await readFailures(page, namespace, id, more);
@@ -59,6 +62,7 @@ export async function job(page, name, tab) {
   const bodies = {
     "": () => [
       whyCard(why), recentFailures(job, why.Failures), deploymentCard(page, deployment), groupsCard(page, job, why),
+      routes?.length > 0 && card("Routes", routeTable(routes)),
       launches(job) ? launchesCard(more) : rows(),
       job.Meta && Object.keys(job.Meta).length > 0 && card("Meta", pairs(job.Meta)),
     ],

@@ -12,6 +12,7 @@ import { node } from "./node.js";
 import { overview, servers } from "./overview.js";
 import { go, Page, session, to } from "./page.js";
 import { resourceList, RESOURCES } from "./resources.js";
+import { route, routes } from "./routes.js";
 import { run } from "./run.js";
 import { service } from "./services.js";
 import { topology } from "./topology.js";
@@ -37,6 +38,8 @@ const ROUTES = [
   ["evaluations/([^/]+)", evaluation],
   ["services", list("services", "Services")],
   ["services/([^/]+)", service],
+  ["routes", routes],
+  ["routes/(.+)", route],
   ["variables(?:/path/(.*))?", variables],
   ["variables/new", newVariable],
   ["variables/var/(.+)", variable],
@@ -57,6 +60,7 @@ const SECTIONS = [
   ["Deployments", "deployments", "d", "M8 11V2M4.5 5.5L8 2l3.5 3.5M2 10v4h12v-4"],
   ["Evaluations", "evaluations", "e", "M2 4l1.5 1.5L6 3M2 11l1.5 1.5L6 10M8.5 4.5H14M8.5 11.5H14"],
   ["Services", "services", "s", "M6 2h4v4H6zM2 10h4v4H2zM10 10h4v4h-4zM8 6v2M4 10V8h8v2"],
+  ["Routes", "routes", "u", "M8 2a6 6 0 100 12A6 6 0 008 2zM2 8h12M8 2C5 5 5 11 8 14c3-3 3-9 0-12"],
   ["Variables", "variables", "v", "M3 7h10v7H3zM5.5 7V4.5a2.5 2.5 0 015 0V7"],
   ["Nodes", "clients", "n", "M2 3h12v8H2zM5 14h6M8 11v3"],
   ["Topology", "topology", "t", "M2 2h12v12H2zM2 6h12M2 10h12M7 2v4M10 6v4M5 10v4"],

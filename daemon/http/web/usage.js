@@ -1,4 +1,4 @@
-// Charts of the usage history: of a job, an allocation, a node, and the run that ended in a failure.
+// Charts of the usage history: of a job, an allocation, a node, a route, and the run that ended in a failure.
 
 import { path } from "./api.js";
 import { h } from "./dom.js";
@@ -15,6 +15,12 @@ const NAMES_MAX = 5;
 const CPU = { name: "CPU", keys: ["CPU", "CPUPeak", "CPUReserved", "CPULimit"], format: megahertz, base: 10 };
 const MEMORY = { name: "Memory", keys: ["Memory", "MemoryPeak", "MemoryReserved", "MemoryLimit"], format: bytes, base: 2 };
 const THROTTLED = { name: "Throttled", keys: ["ThrottledPercent", "ThrottledPeakPercent"], format: (value) => `${+value.toFixed(1)}%`, base: 10 };
+const rate = (value) => `${+value.toPrecision(3)}/s`;
+const OF_ROUTE = [
+  { name: "Requests", keys: ["Requests", "Requests"], format: rate, base: 10, least: 0.04 },
+  { name: "Errors", keys: ["Errors", "Errors"], format: rate, base: 10, least: 0.04 },
+  { name: "Latency", keys: ["Latency", "Latency"], format: (value) => `${+value.toPrecision(3)} ms`, base: 10 },
+];
 
 const moment = (time) => new Date(time * 1000).toLocaleString();
 
@@ -31,11 +37,11 @@ function ticks({ Since, Until }) {
   return found;
 }
 
-function chart(usage, series, { name, keys, format, base }) {
+function chart(usage, series, { name, keys, format, base, least = 4 }) {
   const [average, peak, reserved, limit] = keys;
   const points = series.Points;
   const most = (key) => Math.max(...points.map((each) => each[key]));
-  const quarter = Math.max(...keys.map(most), 4) / 4;
+  const quarter = Math.max(...keys.map(most), least) / 4;
   const unit = [1, 2, 5, 10].map((each) => each * base ** Math.floor(Math.log(quarter) / Math.log(base))).find((each) => each >= quarter);
   const levels = Array.from({ length: Math.ceil((4 * quarter) / unit) + 1 }, (_, at) => at * unit);
   const x = (time) => (100 * (time - usage.Since)) / (usage.Until - usage.Since);
@@ -84,23 +90,30 @@ function problems({ Missing, Truncated, error }) {
 }
 
 /** Follows the history at a route, and returns the function that describes its card. A slow node delays nothing else. */
-export function usageCard(page, route, query) {
+function historyCard(page, route, query, draw) {
   let body = empty("Loading…");
   const period = () => page.query("period") || String(DAY);
-  const charts = (usage, series) => [
-    series.Task && h("h3", `${series.Group}/${series.Task} `, !query.alloc && muted(plural(series.Allocations, "allocation"))),
-    h(".charts", [CPU, MEMORY, series.Points.some((each) => each.ThrottledPercent >= 1) && THROTTLED].map((each) => each && chart(usage, series, each))),
-  ];
   async function load() {
     const asked = period();
     const usage = await page.get(route, { ...query, period: asked }).catch((error) => ({ error }));
     if (asked !== period()) return;
-    body = h(".history", problems(usage), usage.Series?.map((each) => charts(usage, each)) ?? muted("No usage data in this period."));
+    body = h(".history", problems(usage), draw(usage) ?? muted("No usage data in this period."));
   }
   page.every(REFRESH_MS, load);
   const choose = (value) => (page.setQuery({ period: value }), load().then(page.draw));
   return () => card("Usage history", body, select("Period", period(), PERIODS, choose));
 }
+
+export function usageCard(page, route, query) {
+  const charts = (usage, series) => [
+    series.Task && h("h3", `${series.Group}/${series.Task} `, !query.alloc && muted(plural(series.Allocations, "allocation"))),
+    h(".charts", [CPU, MEMORY, series.Points.some((each) => each.ThrottledPercent >= 1) && THROTTLED].map((each) => each && chart(usage, series, each))),
+  ];
+  return historyCard(page, route, query, (usage) => usage.Series?.map((each) => charts(usage, each)));
+}
+
+export const requestsCard = (page, query) =>
+  historyCard(page, "routes/usage", query, (usage) => usage.Points && h(".charts", OF_ROUTE.map((each) => chart(usage, usage, each))));
 
 /** Resolves with the memory chart of the run that has failed, or with why it is missing; with null if no task has run. */
 export async function memoryCurve(page, namespace, jobId, failure) {

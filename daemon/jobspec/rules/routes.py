@@ -46,10 +46,14 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
     report.need(
         has_label or is_inside, "port", message, 'port = "http", with network { port "http" {} } in the group'
     )
+    ports = (port for each in group.networks for port in (*each.reserved_ports, *each.dynamic_ports))
+    is_published = has_label or any(
+        str(each.to or each.value) == service.port_label and not each.loopback for each in ports
+    )
     for at, route in enumerate(service.routes):
         inner = report.below(f"route[{at}]")
         check_route(route, inner)
-        if has_label and (route.allow or route.basic_auth):
+        if is_published and (route.allow or route.basic_auth):
             message = (
                 f'clients that reach the port "{service.port_label}" on a node bypass allow and basic_auth'
             )

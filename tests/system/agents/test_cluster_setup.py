@@ -3,86 +3,24 @@
 import json
 import re
 import shutil
-import subprocess
 import sys
 import time
-from contextlib import suppress
 
 import jwt
-import psutil
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from contrib.cluster import local
 from tests.released.sources import unpack
-from tests.support.harness import environment, wait_for
+from tests.support.harness import wait_for
 from tests.support.jobs import service
-from tests.support.machines import network
+from tests.support.members import (
+    ENCAMP,
+)
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(400)]
-ENCAMP = (sys.executable, "-m", "daemon.cli.main")
 BATCH = service("once", type_="batch", args='["-c", "echo done"]')
-
-
-class Machine:
-    def __init__(self, net, folder, number):
-        self.net, self.name, self.ip = net, f"m{number}", f"10.46.0.{number}"
-        self.home = folder / self.name
-        self.home.mkdir()
-        self.dir = self.home / "e"
-        self.env = environment() | {"XDG_CONFIG_HOME": str(self.home), "MACHINES": str(folder)}
-
-    def shell(self, *words, code=0, stdin=None):
-        done = local.execute(
-            [*self.net.at(self.ip), *words], env=self.env, cwd=self.home, input=stdin, timeout=150
-        )
-        assert code in (None, done.returncode), done.stdout + done.stderr
-        return done.stderr + done.stdout if code != 0 else done.stdout
-
-    def run(self, *words, **more):
-        return self.shell(*ENCAMP, *words, **more)
-
-    def as_root(self, *words, **more):
-        """The machines share /run, so the socket must be named."""
-        return self.run("-address", f"ipc://{self.dir}/data/agent.sock", *words, **more)
-
-    def set_up(self, *words, **more):
-        return self.run("cluster", *words, "-dir", str(self.dir), "-name", self.name, "-raw-exec", **more)
-
-    def token(self, *words):
-        return self.as_root("cluster", "token", *words).split()[-1]
-
-    def add_settings(self, text):
-        (self.dir / "config").mkdir(parents=True)
-        (self.dir / "config/more.hcl").write_text(text)
-
-    def files(self):
-        return {each: each.read_bytes() for each in (self.dir / "config").iterdir()}
-
-    def agent(self):
-        return psutil.Process(int((self.dir / "data/agent.lock").read_text()))
-
-    def status(self):
-        return self.as_root("cluster", "status", code=None)
-
-
-@pytest.fixture
-def machines(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("m")
-    with network(*(f"10.46.0.{number}" for number in range(1, 5))) as net:
-        try:
-            yield [Machine(net, folder, number) for number in range(1, 5)]
-        finally:
-            for process in psutil.process_iter():
-                with suppress(psutil.Error):
-                    if process.environ().get("MACHINES") == str(folder) or f"{folder}/" in " ".join(
-                        process.cmdline()
-                    ):
-                        process.kill()
-            for mount in reversed(psutil.disk_partitions(all=True)):
-                if mount.mountpoint.startswith(f"{folder}/"):
-                    subprocess.run(["umount", "--lazy", mount.mountpoint], check=False)
 
 
 def test_three_servers_and_a_user_who_continues_when_one_dies(machines):
