@@ -2,7 +2,7 @@
 
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 
 import psutil
 import pytest
@@ -66,10 +66,15 @@ class Machine:
 
 @pytest.fixture
 def machines(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("m")
-    with network(*(f"10.46.0.{number}" for number in range(1, 5))) as net:
+    with members(tmp_path_factory.mktemp("m"), 4) as found:
+        yield found
+
+
+@contextmanager
+def members(folder, count):
+    with network(*(f"10.46.0.{number}" for number in range(1, count + 1))) as net:
         try:
-            yield [Machine(net, folder, number) for number in range(1, 5)]
+            yield [Machine(net, folder, number) for number in range(1, count + 1)]
         finally:
             for process in psutil.process_iter():
                 with suppress(psutil.Error):

@@ -24,6 +24,7 @@ def namespace(space: Namespace) -> Report:
         ("Description", space.description),
         ("Quota", space.quota),
         ("Restricted", str(space.restricted).lower()),
+        *([("Route Hosts", ", ".join(space.route_hosts))] if space.route_hosts else []),
         ("Max Priority", str(space.priority_limit or "")),
         ("Enabled Drivers", ", ".join(may.enabled_task_drivers) or "*"),
         ("Disabled Drivers", ", ".join(may.disabled_task_drivers)),

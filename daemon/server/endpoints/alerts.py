@@ -57,7 +57,7 @@ class AlertEndpoints(ResourceEndpoints):
             if not alert.namespace:
                 return has("node:read" if alert.kind == "node" else "operator:read")
             return is_listed(alert.namespace) and (
-                bool(alert.job_id) or has("host-volume-read", alert.namespace)
+                alert.kind != "cluster" or has("host-volume-read", alert.namespace)
             )
 
         current = await self._leader().alerts.current()

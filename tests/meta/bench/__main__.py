@@ -25,6 +25,7 @@ WORKLOADS = (
     "reconnect",
     "services",
     "mesh",
+    "ingress",
     "apply",
     "volumes",
     "templates",

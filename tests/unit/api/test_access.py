@@ -73,6 +73,12 @@ Allocations.Stats                   read-job                     operator reader
 Allocations.Traffic                 read-job                     operator reader
 Alert.List                          read-job                     operator reader
 Alert.Silence                       operator:write               operator
+Ingress.Approve                     cluster:manage               operator
+Ingress.Root                        read-job                     operator reader
+Ingress.SetAcme                     cluster:manage               operator
+Ingress.SetUI                       cluster:manage               operator
+Ingress.Status                      operator:read                operator reader
+Node.WatchIngress                   -                            node
 Notifier.Compare                    cluster:manage               operator
 Notifier.Delete                     cluster:manage               operator
 Notifier.Test                       cluster:manage               operator
@@ -246,6 +252,9 @@ Rollout.Get                         read-job                     operator reader
 Rollout.Phases                      -
 Rollout.Stage                       register-job                 operator
 Rollout.Unblock                     unblock-deployment           operator
+Route.List                          read-job                     operator reader
+Route.Retry                         register-job                 operator
+Route.Usage                         read-job                     operator reader
 Scaling.GetPolicy                   read-scaling-policy          operator reader
 Scaling.ListPolicies                list-scaling-policies        operator reader
 Search.FuzzySearch                  self:read                    operator reader

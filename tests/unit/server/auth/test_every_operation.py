@@ -32,14 +32,14 @@ LEAST = {
         Namespace.DeleteNamespace Namespace.UpsertNamespace Region.AcceptAuthority
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
-        Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert
+        Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert Ingress.Approve Ingress.SetAcme Ingress.SetUI
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
-        Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh
+        Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit Node.IssueCertificate""",
     "read-intentions": "Intention.Check Intention.List",
@@ -47,7 +47,7 @@ LEAST = {
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
     "read-job": """Alert.List Alloc.GetServiceRegistrations Job.GetServiceRegistrations
-        Job.Usage Job.FailureUsage Job.Recommend
+        Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
@@ -59,7 +59,7 @@ LEAST = {
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
-    "register-job": "Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage",
+    "register-job": "Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry",
     "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
@@ -101,7 +101,7 @@ LEAST = {
     "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
     "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks Server.Diagnose",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
-    "operator: read": """BackupTarget.Get BackupTarget.List Notifier.Get Notifier.List
+    "operator: read": """BackupTarget.Get BackupTarget.List Notifier.Get Notifier.List Ingress.Status
         JoinToken.List Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
         Operator.ServerHealth""",
     "operator: write": "Alert.Silence Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
@@ -115,7 +115,7 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
-    Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI
+    Node.SignMesh Node.WatchMesh Node.WatchIngress Node.CSIVolume Node.ReportCSI
     Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 

@@ -1,0 +1,107 @@
+"""ingress: HTTPS requests a second beside the same Caddy with a static configuration, and the time to a new route."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import statistics
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+
+from tests.meta.bench.report import Figure
+from tests.support.harness import wait_for
+from tests.support.ingress import CADDY, Browser, certificate, form_cluster, routed
+from tests.support.members import members
+
+ROUNDS, OWN_CA = 7, 'tls = "cluster"'
+_NGINX = """
+import os, sys
+server = f"listen {sys.argv[1]}; keepalive_requests 100000000; return 200 ok;"
+with open("nginx.conf", "w") as file:
+    file.write(f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; server {{ {server} }} }}")
+os.execv("/usr/sbin/nginx", ["nginx", "-p", ".", "-e", "stderr", "-c", "nginx.conf"])
+"""
+_STATIC = (
+    "{\nadmin off\nauto_https off\n}\nhttps://localhost:8443 {\ntls p.pem p.pem\nreverse_proxy %s:20080\n}\n"
+)
+
+
+def run(scale: float) -> list[Figure]:
+    """Measure."""
+    if os.getuid() or not all(map(shutil.which, (CADDY, "wrk", "/usr/sbin/nginx"))):
+        print("ingress is skipped: it needs root, caddy, wrk and nginx")
+        return []
+    with tempfile.TemporaryDirectory() as folder, members(Path(folder), 1) as (node,):
+        form_cluster(node)
+        (app := node.home / "app.py").write_text(_NGINX)
+        shop = routed(route=OWN_CA, host="localhost", app=str(app)).replace(
+            '"http" {}', '"http" { static = 20080 }'
+        )
+        for text in (
+            shop,
+            routed("bridge", f'{OWN_CA}\npath = "/bridge"', host="localhost", app=str(app), bridge=True),
+        ):
+            node.as_root("job", "run", "-", stdin=text)
+        return [
+            *_throughput(node, max(1, round(4 * scale))),
+            _new_route(node, shop, max(1, round(10 * scale))),
+        ]
+
+
+def _throughput(node, seconds: int) -> list[Figure]:
+    (node.home / "p.pem").write_text("".join(certificate("localhost")[1:]))
+    (node.home / "Caddyfile").write_text(_STATIC % node.ip)
+    start = [*node.net.at(node.ip), "sh", "-c", 'HOME=. "$0" start >caddy.log 2>&1', CADDY]
+    subprocess.run(start, cwd=node.home, env=node.env, check=True)
+
+    def rate(place: str) -> float:
+        said = node.shell("wrk", "-t1", "-c32", f"-d{seconds}s", f"https://localhost{place}")
+        assert "Non-2xx" not in said, said
+        return float(re.search(r"Requests/sec: +(\S+)", said)[1])
+
+    static, host, bridge = zip(
+        *([rate(each) for each in (":8443/", "/", "/bridge")] for _ in range(ROUNDS)), strict=True
+    )
+    how = "wrk with 32 connections, Caddy and nginx on one machine, in turn"
+    found = [Figure("static Caddy", statistics.median(static), "requests/s", "higher", how)]
+    for name, rates in (("host mode (aim: 0.9)", host), ("bridge mode, with mutual TLS", bridge)):
+        ratios = [ours / theirs for ours, theirs in zip(rates, static, strict=True)]
+        found.append(
+            Figure(f"a route in {name}", statistics.median(ratios), "times", "higher", how, repeats=ratios)
+        )
+    return found
+
+
+def _new_route(node, shop: str, hundreds: int) -> Figure:
+    def with_routes(text: str, names: list[str]) -> str:
+        return text.replace(
+            "route {", "".join(f'route {{\nhost = "{each}"\n{OWN_CA}\n}}\n' for each in names) + "route {"
+        )
+
+    for job in range(hundreds):
+        names = [f"r{job}-{each}.example.com" for each in range(99)]
+        node.as_root("job", "run", "-", stdin=with_routes(routed(f"j{job}", OWN_CA), names))
+    ca, times = node.as_root("ingress", "ca"), []
+    for number in range(ROUNDS):
+        wait_for("the reload", lambda: "ready" in node.as_root("ingress", "status"), 60)
+        node.as_root(
+            "job", "run", "-detach", "-", stdin=with_routes(shop, [host := f"new{number}.example.com"])
+        )
+        Browser(node, node, host, ca).wait()
+        answered_ns = time.time_ns()
+        times.append(
+            (answered_ns - int(re.search(r'"SubmitTime": (\d+)', node.as_root("job", "inspect", "shop"))[1]))
+            / 1e9
+        )
+    how = "from the submission to the first response over HTTPS; each route has a certificate of its own"
+    return Figure(
+        f"a new route among {100 * hundreds:,} (aim: 2)",
+        statistics.median(times),
+        "s",
+        "lower",
+        how,
+        repeats=times,
+    )

@@ -1,0 +1,89 @@
+"""The name server and the request counters of an ingress node."""
+
+import asyncio
+import json
+import random
+from types import SimpleNamespace
+
+import dns.message
+import pytest
+
+from daemon.ingress.access_log import AccessLog
+from daemon.ingress.upstreams import Upstreams, chosen
+from daemon.model.ingress import Requests, Upstream
+from tests.support.banks import bank
+
+A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
+
+
+def line(host="a.com", uri="/", status=200):
+    request = {"host": host, "uri": uri}
+    return (
+        json.dumps(
+            {"logger": "http.log.access", "request": request, "status": status, "duration": 0.5}
+        ).encode()
+        + b"\n"
+    )
+
+
+async def respond(wire, **pools):
+    upstreams, reader, sent = Upstreams(), asyncio.StreamReader(), []
+    upstreams.pools = pools
+    reader.feed_data(len(wire).to_bytes(2) + wire)
+    await upstreams.serve(reader, SimpleNamespace(write=sent.append, close=lambda: None))
+    return [record for each in sent for rrset in dns.message.from_wire(each[2:]).answer for record in rrset]
+
+
+def test_silent_machines_are_avoided_unless_all_are_and_canaries_get_only_their_share():
+    def pick(*silent, canaries=False):
+        return chosen([A, B, CANARY], {each.address: 9 for each in silent}, canaries=canaries)
+
+    assert (pick(), pick(A), pick(A, B)) == ([A, B], [B], [A, B])
+    assert (pick(canaries=True), pick(CANARY, canaries=True)) == ([CANARY], [A, B])
+
+
+async def test_every_instance_of_a_large_pool_is_named_and_resolves():
+    pool, query = [A, *(B._replace(port=each) for each in range(2, 71))], dns.message.make_query
+    found = {
+        each.port: each.target
+        for _ in range(12)
+        for each in await respond(query("p.x", "SRV").to_wire(), p=pool)
+    }
+    assert len(found) == 70
+    for each, kind, other in ((A, "A", "AAAA"), (B, "AAAA", "A")):
+        assert [one.address for one in await respond(query(found[each.port], kind).to_wire())] == [
+            each.address
+        ]
+        assert not await respond(query(found[each.port], other).to_wire())
+
+
+def test_requests_count_for_the_longest_path():
+    (log := AccessLog()).follow(["a.com", "a.com/api"])
+    data = (
+        line(uri="/apis")
+        + line("A.com:8443", "/API?x", 502)
+        + line(uri="/api/ws", status=101)
+        + line("b.com")
+    )
+    for at in range(0, len(data), 7):
+        log.feed(data[at : at + 7], 0)
+    assert log.take() == {
+        "a.com": Requests(1, 0, 1, 500000, 500000),
+        "a.com/api": Requests(2, 1, 1, 500000, 500000),
+    }
+    assert not log.take()
+
+
+@pytest.mark.parametrize("seed", bank([0], range(1, 200)))
+async def test_damaged_input_is_survived(seed):
+    source = random.Random(seed)
+
+    def damaged(data):
+        at = source.randrange(len(data))
+        return data[:at] + source.randbytes(source.randrange(3)) + data[at + source.choice((0, 1, 2, 99)) :]
+
+    (log := AccessLog()).follow(["a.com"])
+    for _ in range(100):
+        assert len(await respond(damaged(dns.message.make_query("p.x", "SRV", id=1).to_wire()), p=[A])) <= 1
+        log.feed(damaged(line()) + b"\n" + line(), 0)
+        assert log.take()["a.com"].total in (1, 2)

@@ -1,0 +1,268 @@
+"""Who may have a route, what the ingress nodes are told, and when certificates are ordered."""
+
+import asyncio
+import os
+
+import pytest
+from cryptography.hazmat.primitives import serialization as forms
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import Role
+from daemon.config.settings import ServerSettings
+from daemon.model.alloc import AllocHealth
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.ingress import AcmeSettings, IngressReport
+from daemon.model.job import UpdateStrategy
+from daemon.model.resources import Network, Port
+from daemon.model.route import Route
+from daemon.model.scopes import Namespace
+from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.variable import Variable
+from daemon.rpc.dispatch import Caller
+from daemon.server.authorities import signing
+from tests.support.aclkit import WITH_ACLS, ask, token_for
+from tests.support.ingress import certificate
+from tests.support.serverkit import Kit, make_job
+from tests.support.virtual_time import time_ns
+
+HOST = "shop.example.com"
+ACME = AcmeSettings(email="ops@example.com", directory="https://ca.test/dir")
+
+
+def job(id_="shop", namespace="default", name="web", update=None, **route):
+    service = Service(name=name, port_label="http", routes=(Route(**{"host": HOST} | route),))
+    group = {
+        "networks": (Network(dynamic_ports=(Port(label="http"),)),),
+        "services": (service,),
+        "update": update,
+    }
+    return make_job(id_, namespace=namespace, group=group, task={"env": {"NAME": name}})
+
+
+class Cluster(Kit):
+    """With an authority whose certificates last 15 minutes."""
+
+    def __init__(self):
+        super().__init__(
+            replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=1e6)), acme=self.authority
+        )
+        self.orders, self.refusals = 0, {}
+
+    async def authority(self, asked):
+        self.orders += asked["step"] == "order"
+        if asked["step"] != "order" or "order" in self.refusals:
+            return self.refusals.get(asked["step"], {"thumbprint": "print"})
+        common = {"serial": b"1", "now_ns": time_ns(), "ttl_ns": 900 * 10**9}
+        root = signing.new_root(signing.Names("root"), seed=os.urandom(31), **common)
+        key = forms.load_pem_private_key(asked["key"].encode(), None).public_key()
+        public = key.public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo).decode()
+        return {"chain": signing.sign(root, public, signing.Names(dns=[asked["host"]]), **common).certificate}
+
+    async def do(self, operation, **fields):
+        return await ask(self, operation, caller=Caller(Role.LOCAL), **fields)
+
+    async def watch(self, node=None, **fields):
+        node = node or self.edge
+        return await self.do(api.NODE_WATCH_INGRESS, node_id=node.id, secret_id=node.secret_id, **fields)
+
+    async def follow(self):
+        news = api.IngressWatchResponse()
+        while True:
+            known = {"config_version": news.config_version, "pools_version": news.pools_version}
+            news = await self.watch(
+                **known, report=IngressReport(version=news.config_version), max_query_time_ns=10**11
+            )
+
+    async def news(self, node=None):
+        await asyncio.sleep(1)
+        found = await self.watch(node)
+        await self.watch(node, report=IngressReport(version=found.config_version), max_query_time_ns=10**11)
+        return found
+
+    async def route(self, after_s=1):
+        await asyncio.sleep(after_s)
+        return (await self.do(api.ROUTE_LIST)).routes[0]
+
+    async def serve(self, alloc, name="web", status=Health.PASSING):
+        """The node names somebody else's port."""
+        instance = ServiceInstance(
+            id=f"{alloc.id}-{name}-http", service_name=name, address="10.9.9.9", port=22, status=status
+        )
+        update = replace(
+            alloc, client_status=ClientStatus.RUNNING, deployment_status=AllocHealth(healthy=True)
+        )
+        own = {"node_id": self.edge.id, "secret_id": self.edge.secret_id}
+        await self.do(api.NODE_UPDATE_ALLOC, **own, updates=(update,), services={alloc.id: (instance,)})
+
+
+@pytest.fixture
+async def kit():
+    kit = await Cluster().start()
+    kit.edge = await kit.node(attributes={"encamp.feature_level": "4", "kernel.name": "linux"})
+    await kit.do(api.INGRESS_APPROVE, id=kit.edge.id)
+    await kit.do(api.NAMESPACE_PUT, spec=Namespace(name="rival"))
+    following = asyncio.create_task(kit.follow())
+    yield kit
+    following.cancel()
+    await kit.close()
+
+
+async def test_bad_routes_are_refused(kit):
+    hosts = (
+        "",
+        "*.a.com",
+        "a.com:80",
+        "http://a.com",
+        "1.2.3.4",
+        "a..com",
+        "a.com.",
+        "a.com\n",
+        "bü.de",
+        "{env.X}",
+        "a" * 64,
+    )
+    for key, values in {
+        "host": hosts,
+        "redirect_from": [(each,) for each in (*hosts, HOST)],
+        "path": ("api", "/a*", "/{env.X}", "/a/../b", "/a//b", "/%61", '/"', "/a?b"),
+        "allow": [(each,) for each in ("{env.X}", "10.0.0.1/8", "fe80::1%eth0", "")],
+        "tls": ("", "acm"),
+        "protocol": ("ftp",),
+        "basic_auth": ("ann:secret",),
+        "canary_percent": (-1, 101),
+    }.items():
+        for value in values:
+            with pytest.raises(InvalidInput, match="route"):
+                await kit.run(job(**{key: value}))
+
+
+async def test_a_host_name_belongs_to_a_namespace_and_a_path_to_a_running_job(kit):
+    results = await asyncio.gather(
+        *(kit.run(job(each, path="/api")) for each in "ab"), return_exceptions=True
+    )
+    assert "job 'a' has the requests" in str(results[1])
+    with pytest.raises(InvalidInput, match="has the requests"):
+        await kit.run(job("b", host=HOST.upper(), path="/API/"))
+    await kit.do(api.JOB_DEREGISTER, id="a")
+    for rival in (job("r", "rival"), job("r", "rival", host="r.com", redirect_from=(HOST,))):
+        with pytest.raises(InvalidInput, match="belongs to another namespace"):
+            await kit.run(rival)
+    await kit.run(job("b", path="/api"))
+    with pytest.raises(InvalidInput, match="has the requests"):
+        await kit.do(api.JOB_REVERT, id="a", version=0)
+    token = await token_for(kit, "rival", 'namespace "rival" { policy = "write" }')
+    assert not (await ask(kit, api.ROUTE_LIST, token, namespace="*")).routes
+    with pytest.raises(NotFound):
+        await ask(kit, api.ROUTE_RETRY, token, namespace="rival", host=HOST)
+    for space in (
+        Namespace(name="rival", restricted=True),
+        Namespace(name="rival", route_hosts=("*.r.com",)),
+    ):
+        await kit.do(api.NAMESPACE_PUT, spec=space)
+        with pytest.raises(InvalidInput, match="route_hosts"):
+            await kit.run(job("r", "rival", host="r.com"))
+    await kit.run(job("r", "rival", host="a.r.com"))
+
+
+async def test_an_automatic_revert_does_not_take_a_route_back(kit):
+    state, update = kit.server.context.state, UpdateStrategy(auto_revert=True)
+    await kit.run_and_settle(job(update=update))
+    await kit.serve(*kit.live("shop"))
+    await kit.until("a stable version", lambda: state.job("default", "shop").stable)
+    await kit.run_and_settle(job(update=update, name="new", host="new.com"))
+    await kit.run(job("r", "rival"))
+    await kit.do(api.DEPLOYMENT_FAIL, deployment_id=state.latest_deployment("default", "shop").id)
+    assert not state.job("default", "shop").claims
+    assert [each.job_id for each in (await kit.news()).config.frontends] == ["r"]
+
+
+async def test_instances_are_its_own_healthy_allocations_and_never_change_the_configuration(kit):
+    await kit.run_and_settle(job(tls="cluster"))
+    (old,), version = kit.live("shop"), (await kit.news()).config_version
+
+    async def upstreams():
+        news = await kit.news()
+        assert news.config_version == version
+        return {(each.address, each.port, each.is_canary) for pool in news.pools.values() for each in pool}
+
+    def at(alloc, is_canary=False):
+        return "10.0.0.1", alloc.allocated_resources.shared.ports[0].value, is_canary
+
+    for status in (Health.PENDING, Health.PASSING, Health.FAILING, Health.PASSING):
+        await kit.serve(old, status=status)
+        assert await upstreams() == ({at(old)} if status == Health.PASSING else set())
+        assert ("no healthy instance" in str((await kit.route()).problems)) == (status != Health.PASSING)
+    await kit.run_and_settle(job(tls="cluster", name="renamed", update=UpdateStrategy(canary=1)))
+    (new,) = (each for each in kit.live("shop") if each.id != old.id)
+    await kit.serve(new, "renamed")
+    assert await upstreams() == {at(old), at(new, is_canary=True)}
+    await kit.do(api.DEPLOYMENT_PROMOTE, deployment_id=new.deployment_id, all=True)
+    assert await upstreams() == {at(new)}
+
+
+async def test_only_an_approved_node_gets_keys(kit):
+    await kit.run(job())
+    other = await kit.node("n2")
+    assert HOST in (await kit.news()).config.certificates and not (await kit.news(other)).config.certificates
+    await kit.do(api.INGRESS_APPROVE, id=other.id)
+    assert (await kit.news(other)).config.certificates
+    await kit.do(api.NODE_DEREGISTER, id=other.id)
+    assert not (await kit.news(await kit.node("n2", secret_id="another machine"))).config.certificates
+
+
+async def test_variables_are_read_with_the_rights_of_the_job(kit):
+    async def put(path, **items):
+        await kit.do(api.VARIABLE_PUT, variable=Variable(namespace="default", path=path, items=items))
+
+    await put("nomad/jobs/other", ann="secret")
+    await kit.run(job(basic_auth="nomad/jobs/other", tls="nomad/jobs/shop"))
+    assert not (await kit.news()).config.frontends[0].credentials
+    assert "all requests are refused" in str((await kit.route()).problems)
+    (_, chain, key), (_, wrong, its_key) = (
+        certificate(each, now_ns=time_ns(), days=5) for each in ("*.example.com", "*.com")
+    )
+    for pair, source, problem in (
+        ((key, key), "cluster", "must be a PEM chain"),
+        ((chain, its_key), "cluster", "does not belong"),
+        ((wrong, its_key), "cluster", "not valid for"),
+        ((chain, key), "nomad/jobs/shop", "within two weeks"),
+    ):
+        await put("nomad/jobs/shop", certificate=pair[0], key=pair[1])
+        found = (await kit.route()).certificate
+        assert found.source == source and problem in found.problem
+
+
+async def test_orders_wait_for_dns_back_off_and_renew(kit):
+    async def alerts():
+        return [each.summary for each in (await kit.do(api.ALERT_LIST)).alerts if each.kind == "route"]
+
+    await kit.run(job())
+    assert "ingress acme" in (await kit.route()).certificate.problem and not await alerts()
+    kit.refusals = {"check": {"problem": "DNS points elsewhere"}}
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    assert (await kit.route(30)).certificate.source == "cluster" and not kit.orders
+    kit.refusals = {}
+    first = (await kit.route(10)).certificate
+    assert (first.source, first.problem, kit.orders) == ("acme", "", 1)
+    await kit.purge("shop")
+    await kit.run(job())
+    assert ((await kit.route(560)).certificate, kit.orders) == (first, 1)
+
+    kit.refusals = {"order": {"problem": "too many orders", "retry_after_s": 7200}}
+    failed = (await kit.route(100)).certificate
+    assert (failed.expires, kit.orders) == (first.expires, 2) and failed.next_attempt > time_ns() / 1e9 + 7000
+    assert await alerts() == [f"the certificate of {HOST}: too many orders"]
+    token = await token_for(kit, "team", 'namespace "default" { policy = "write" }')
+    for _ in range(4):
+        await ask(kit, api.ROUTE_RETRY, token, host=HOST)
+        await kit.route()
+    with pytest.raises(Conflict, match="5 orders have failed"):
+        await ask(kit, api.ROUTE_RETRY, token, host=HOST)
+    kit.refusals = {}
+    await kit.do(api.ROUTE_RETRY, host=HOST)
+    assert (await kit.route()).certificate.expires > first.expires and not await alerts()
+    await kit.do(api.INGRESS_ACME, acme=replace(ACME, directory="https://other.test"), accept_terms=True)
+    await kit.route()
+    assert kit.orders == 8
