@@ -10,6 +10,7 @@ import base64
 import hmac
 import json
 import logging
+import os
 import re
 import signal
 import sys
@@ -17,6 +18,11 @@ import time
 import urllib.request
 from typing import Any
 from urllib.parse import unquote, urlsplit
+
+from daemon.model.alert import REJECTED
+
+#: in Apprise's log: statuses of HTTP and SMTP with which a retry of the same message would fail, too.
+_FINAL = re.compile(r"error=(400|413|422)\b|\(55[0-4], ")
 
 
 def _request(url: str, payload: dict[str, Any] | None, secret: str) -> str:
@@ -36,20 +42,25 @@ def _request(url: str, payload: dict[str, Any] | None, secret: str) -> str:
         opener.add_handler(handler())
     request = urllib.request.Request(parts._replace(netloc=host).geturl(), body, headers)  # noqa: S310
     with opener.open(request) as response:
-        return "" if 200 <= response.status < 300 else f"the receiver responded with status {response.status}"
+        if 200 <= response.status < 300:
+            return ""
+        is_final = payload is not None and response.status in (400, 413, 422)
+        return f"{REJECTED if is_final else ''}the receiver responded with status {response.status}"
 
 
 def _apprise(url: str, payload: dict[str, Any] | None) -> str:
     import apprise
 
-    with apprise.LogCapture(level=logging.WARNING, fmt="%(message)s") as captured:  # type: ignore[no-untyped-call]
+    if roots := os.environ.get("SSL_CERT_FILE"):
+        os.environ.setdefault("REQUESTS_CA_BUNDLE", roots)
+    with apprise.LogCapture(level=logging.DEBUG, fmt="%(levelname)s %(message)s") as captured:  # type: ignore[no-untyped-call]
         service = apprise.Apprise.instantiate(url)
         if service is None or not service.enabled:
             return "Apprise cannot use this URL; check its format in Apprise's documentation of the service"
         if payload is None:
             return ""
         if "overflow=" not in url:
-            # a message that the service rejects for its length would block the queue
+            # a message that the service rejects for its length would be lost
             service.overflow_mode = apprise.OverflowMode.TRUNCATE
         is_good = set(payload["counts"]) == {"resolved"}
         kind = apprise.NotifyType.SUCCESS if is_good else apprise.NotifyType.FAILURE
@@ -57,7 +68,12 @@ def _apprise(url: str, payload: dict[str, Any] | None) -> str:
             payload["text"], payload["title"], notify_type=kind, body_format=apprise.NotifyFormat.TEXT
         ):
             return ""
-        return _redacted(captured.getvalue(), url) or "Apprise could not deliver the message"
+        # the cause is only among the debug messages, whose other lines have the payload
+        log = " ".join(
+            re.findall(r"^(?:WARNING|ERROR|DEBUG Socket Exception:) (.*)", captured.getvalue(), re.MULTILINE)
+        )
+        text = _redacted(re.sub(r"HTTPS?ConnectionPool.*?Caused by ", "(", log), url)
+        return (REJECTED if _FINAL.search(log) else "") + (text or "Apprise could not deliver the message")
 
 
 def _redacted(text: str, url: str) -> str:

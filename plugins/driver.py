@@ -208,6 +208,7 @@ class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
 
     cpu_total_ns: total CPU time used so far, ns.
     cpu_throttled_ns: total time for which a CPU limit has held the task back.
+    oom_kills: how many of its processes the kernel has killed for lack of memory.
     """
 
     timestamp_ns: int
@@ -218,6 +219,7 @@ class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
     memory_max_usage_bytes: int = 0
     pids: int = 0
     cpu_throttled_ns: int = 0
+    oom_kills: int = 0
 
 
 class DriverEvent(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,6 +12,8 @@ from daemon.model.errors import InvalidInput
 ALERTS_SINCE = 4
 #: in the order in which they are listed: likely causes come before their effects.
 KINDS = ("cluster", "node", "job", "deployment", "launch")
+#: begins the error of a message that is not retried, because it would block the later ones.
+REJECTED = "a message was rejected: "
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
 #: an older event is not reported.
 EVENT_NS = 24 * 3600 * NS_PER_S

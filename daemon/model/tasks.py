@@ -103,6 +103,8 @@ ENDED_AGENT = "ended_agent"
 STDERR = "stderr"
 #: detail of the same event: the most memory that it has used, in bytes.
 MEMORY_PEAK = "memory_peak"
+#: the message of an event of a task that keeps running.
+CHILD_OOM = "one of its processes was killed because the task ran out of memory (OOM)"
 #: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
 REQUESTED = "requested"
 #: detail of a restart: how many restarts so far were requested or followed a reboot.

@@ -8,9 +8,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
-from daemon.model.tasks import MEMORY_PEAK, REQUESTED, START_FAILURES, STDERR, EventType, TaskEvent
+from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK, REQUESTED, START_FAILURES, STDERR, EventType, TaskEvent
 from daemon.state.allocs.task_packing import mentions_failure, unpack_states
 from daemon.state.tables import Tables
 
@@ -72,11 +73,12 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
         known = _known(stored[name].events, state.events) if name in stored else ()
         begin = 0
         for at, event in enumerate(state.events):
-            if event.type != EventType.TERMINATED and event.type not in START_FAILURES:
+            is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES
+            if not is_end and event.message != CHILD_OOM:
                 continue
-            run, begin = state.events[begin:at], at + 1
+            run, begin = state.events[begin:at], at + 1 if is_end else begin
             if (event.type, event.time_ns) in known or not (
-                why := _why(run, event, state.events[begin : begin + 1])
+                why := _why(run, event, state.events[at + 1 : at + 2])
             ):
                 continue
             given = alloc.allocated_resources.tasks.get(name)
@@ -122,7 +124,15 @@ def _why(
     """The cause and message of the end of a run; None if it is no failure. `run`: its events before the end."""
     if end.type in START_FAILURES:
         return "start", f"{end.type}: {end.lines[0]}"
-    if "oom_killed" in end.details:
+    if end.message == CHILD_OOM:
+        # the task may have been measured just as it died
+        is_fatal = any(
+            "oom_killed" in each.details and each.time_ns - end.time_ns < NS_PER_S for each in following
+        )
+        return None if is_fatal else ("oom", CHILD_OOM)
+    # drivers report an OOM kill for any later failure of a task that has survived one
+    survived = any(each.message == CHILD_OOM and end.time_ns - each.time_ns >= NS_PER_S for each in run)
+    if "oom_killed" in end.details and (not survived or end.signal == 9 or end.exit_code == 137):
         return "oom", "killed because it ran out of memory (OOM)"
     for each in run:
         if each.type == EventType.MAX_RUN_DURATION:

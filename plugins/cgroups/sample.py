@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from plugins.driver import TaskStats
 
 _FILES = {
-    1: ("memory.stat", "memory.max_usage_in_bytes", "cpu.stat", "cpuacct.usage"),
-    2: ("memory.stat", "memory.peak", "cpu.stat"),
+    1: ("memory.stat", "memory.max_usage_in_bytes", "memory.oom_control", "cpu.stat", "cpuacct.usage"),
+    2: ("memory.stat", "memory.peak", "memory.events", "cpu.stat"),
 }
 
 
@@ -60,7 +60,7 @@ class Sampler:
             next(filter(os.path.exists, (f"{each}/{name}" for each in self._dirs)), "")
             for name in _FILES[self._version]
         ]
-        memory, peak, cpu, *total = map(read_file, self._paths)
+        memory, peak, events, cpu, *total = map(read_file, self._paths)
         if not memory:
             self._paths = []  # a runtime may not have created the groups yet
             return None
@@ -81,4 +81,5 @@ class Sampler:
             memory_rss_bytes=private + shared,
             memory_cache_bytes=max(0, cache - shared),
             memory_max_usage_bytes=int(peak or 0),
+            oom_kills=value_of(events, b"oom_kill "),
         )

@@ -63,14 +63,16 @@ def _add_v1(path: str, usage: Usage) -> None:
     usage.cpu_ns = max(usage.cpu_ns, _table(f"{path}/cpuacct.usage").get("", 0))
     memory = _table(f"{path}/memory.stat")
     if memory:
-        usage.memory_rss_bytes = memory.get("total_rss", memory.get("rss", 0))
-        usage.memory_cache_bytes = memory.get("total_cache", memory.get("cache", 0))
+        # the kernel lists shared memory as cache, but cannot drop it
+        shared = memory.get("total_shmem", 0)
+        usage.memory_rss_bytes = memory.get("total_rss", memory.get("rss", 0)) + shared
+        usage.memory_cache_bytes = max(0, memory.get("total_cache", memory.get("cache", 0)) - shared)
         usage.memory_max_bytes = _table(f"{path}/memory.max_usage_in_bytes").get("", 0)
 
 
 def _add_v2(path: str, usage: Usage) -> None:
     usage.cpu_ns = _table(f"{path}/cpu.stat").get("usage_usec", 0) * 1000
     memory = _table(f"{path}/memory.stat")
-    usage.memory_rss_bytes = memory.get("anon", 0)
-    usage.memory_cache_bytes = memory.get("file", 0)
+    usage.memory_rss_bytes = memory.get("anon", 0) + memory.get("shmem", 0)
+    usage.memory_cache_bytes = max(0, memory.get("file", 0) - memory.get("shmem", 0))
     usage.memory_max_bytes = _table(f"{path}/memory.peak").get("", 0)

@@ -114,7 +114,7 @@ export class Page {
   /** Calls `work` repeatedly, for measurements, of which there are no events. */
   async every(ms, work) {
     while (!this.signal.aborted) {
-      await work();
+      await work().then(() => this.#note(work, null), (error) => this.#note(work, error));
       this.draw();
       await sleep(ms, this.signal);
       await visible(this.signal);

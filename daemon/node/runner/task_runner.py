@@ -21,6 +21,7 @@ from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
+from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
@@ -161,7 +162,16 @@ class TaskRunner:
     def _running(self, attempt: int, *, recovered: bool) -> None:
         driver, id_ = self.driver(), self.id_of(attempt)
         self.hooks.poststart(Running(driver, id_, recovered=recovered))
-        self._deps.usage.begin(id_, driver, self.context.placed(), self._name, is_new=not recovered)
+        self._deps.usage.begin(
+            id_, driver, self.context.placed(), self._name, is_new=not recovered, on_oom=self._note_oom
+        )
+
+    def _note_oom(self, peak_bytes: int) -> None:
+        self._post(
+            i.Note(
+                event=task_events.driver_note(self._deps.now_ns(), CHILD_OOM, {MEMORY_PEAK: str(peak_bytes)})
+            )
+        )
 
     async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
         # before the first attempt, the allocation's directories have just been written

@@ -48,6 +48,7 @@ class UsageRecorder:
         self._resources = resources
         #: by the driver's id of the task.
         self._runs: dict[str, tuple[RemoteDriver, Run]] = {}
+        self._on_oom: dict[str, Callable[[int], None]] = {}
         self._unwritten: defaultdict[Key, Unwritten] = defaultdict(Unwritten)
         self._has_new_run = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -56,20 +57,31 @@ class UsageRecorder:
         #: drivers whose failure is in the log already.
         self._failing: set[str] = set()
 
-    def begin(self, task_id: str, driver: RemoteDriver, placed: Placed, name: str, *, is_new: bool) -> None:
-        """A task has started, or was recovered."""
+    def begin(
+        self,
+        task_id: str,
+        driver: RemoteDriver,
+        placed: Placed,
+        name: str,
+        *,
+        is_new: bool,
+        on_oom: Callable[[int], None],
+    ) -> None:
+        """A task has started, or was recovered. `on_oom` gets its peak when it has survived the kill of a process."""
         if self._file is None:
             return
         job, alloc = placed.job, placed.alloc
         ids = (job.parent_id, job.id) if job.parent_id else (job.id, "")
         key = Key(alloc.namespace, *ids, job.create_index, alloc.id, alloc.task_group, name)
         self._runs[task_id] = driver, Run(key, _size(placed, name, driver), monotonic(), is_new=is_new)
+        self._on_oom[task_id] = on_oom
         self._has_new_run.set()
 
     def end(self, task_id: str, result: ExitResult, ago_s: float = 0.0) -> None:
         """A task has ended. Idempotent."""
         if task_id in self._runs:
             _, run = self._runs.pop(task_id)
+            del self._on_oom[task_id]
             run.end(result, int(time() - ago_s), self._unwritten[run.key])
 
     async def measure(self) -> None:
@@ -112,7 +124,9 @@ class UsageRecorder:
         for task_id, stats in found.items():
             if task_id in self._runs:
                 _, run = self._runs[task_id]
-                run.read(stats, *now, self._unwritten[run.key])
+                # without memory, the task itself was killed, and its exit follows
+                if run.read(stats, *now, self._unwritten[run.key]) and stats.memory_rss_bytes:
+                    self._on_oom[task_id](stats.memory_max_usage_bytes)
 
     def _read_node(self, node: Run) -> None:
         total = self._resources()

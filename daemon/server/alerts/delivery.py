@@ -1,7 +1,7 @@
 """The controller that delivers queued messages, and calls heartbeat URLs.
 
 Theory: each notifier has its own tasks, so a receiver that hangs does not delay the others. A message leaves the queue
-only after its delivery. A failure is written to the log when it begins, and not for each retry.
+only after its delivery or rejection. A failure is written to the log when it begins, and not for each retry.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from functools import partial
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import Message, StoredNotifier, check_secrets
+from daemon.model.alert import REJECTED, Message, StoredNotifier, check_secrets
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.scopes import DEFAULT
 from daemon.server.alerts.messages import payload
@@ -77,8 +77,8 @@ class Deliveries(Controller):
                 await self._changed.wait_past(self._changed.value)
                 continue
             error, id_ = await self.deliver(row, row.queue[0]), row.queue[0].id
-            if not error:
-                await self._record(name, id_, "")
+            if not error or error.startswith(REJECTED):
+                await self._record(name, id_, error)
                 retry_s = RETRY_S
                 continue
             if error != row.error:
@@ -97,7 +97,7 @@ class Deliveries(Controller):
     async def _record(self, name: str, message_id: str, error: str) -> None:
         """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""
         if error:
-            log.warning("notifier %s is failing, and will retry: %s", name, error)
+            log.warning("notifier %s is failing: %s", name, error)
         while True:
             now_ns = self._context.clock.now_ns()
             try:

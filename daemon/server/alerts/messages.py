@@ -37,6 +37,11 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             explained.add(job.key)
             answer = why(state, job, now_ns, quotes=False)
             lines = (answer.headline, *(line for group in answer.groups for line in group.lines))
+            if alert.kind == "job" and answer.failures:
+                lines = (
+                    *lines[: _LINES - 1],
+                    f"Latest failure: {answer.failures[0].subject}: {answer.failures[0].message}",
+                )
         listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines[:_LINES])))
     counts = Counter(str(each.status) for each in alerts)
     return Message(id=id_, time_ns=day_ns, alerts=tuple(listed), counts=dict(sorted(counts.items())))
@@ -47,6 +52,14 @@ def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
     job = state.job(alert.namespace, alert.job_id)
     if (alert.job_id and job is None) or (alert.node_id and state.node(alert.node_id) is None):
         return ("It was removed from the cluster.",)
+    if (
+        job is not None
+        and alert.kind == "deployment"
+        and alert.event_ns
+        and job.reverts_to >= 0
+        and not job.stop
+    ):
+        return ("The job still runs the earlier version.",)
     return ("The job was stopped.",) if job is not None and job.stop else ()
 
 
@@ -86,7 +99,8 @@ def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str
 
 
 def _headline(alert: Alert) -> str:
-    return ("Resolved: " if alert.status == "resolved" else "") + " ".join(alert.summary.split())
+    end = "Closed without a recovery: " if alert.details else "Resolved: "
+    return (end if alert.status == "resolved" else "") + " ".join(alert.summary.split())
 
 
 def _link(base: str, alert: Alert) -> str:

@@ -84,6 +84,12 @@ def _memory_floor(
     """How far memory may be lowered, and why."""
     if not is_complete:
         return current_mb, "memory is not lowered, because a part of the history is missing"
+    is_brief = ends or history.last - history.first < DAY_S
+    if is_brief and sum(each.count for each in failures if each.cause == "exit") >= history.allocations > 0:
+        return (
+            current_mb,
+            "memory is not lowered, because its runs may have failed before they reached their peak",
+        )
     if not history.kernel_peak_kib:
         return current_mb, "memory is not lowered, because its driver or kernel does not report short spikes"
     if ends and history.lacks_final_peak:

@@ -81,7 +81,7 @@ def why(
         failures=failures_of(state, job.key, now_ns, quotes=False),
     )
     if is_parent(job) and not job.stop:
-        return _of_parent(state, job, answer)
+        return _of_parent(state, job, answer, now_ns)
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
     blocked = next(
         (e for e in evals if e.status == EvalStatus.BLOCKED and (e.failed_tg_allocs or not e.awaited)), None
@@ -125,7 +125,7 @@ def why(
     )
 
 
-def _of_parent(state: State, job: Job, answer: JobWhyResponse) -> JobWhyResponse:
+def _of_parent(state: State, job: Job, answer: JobWhyResponse, now_ns: int) -> JobWhyResponse:
     row, headline = state.launches(*job.key), of_launches(state, job)
     run = row.last_failed if row is not None and answer.health == JobHealth.FAILED else None
     if run is not None:
@@ -137,9 +137,26 @@ def _of_parent(state: State, job: Job, answer: JobWhyResponse) -> JobWhyResponse
             ),
             "",
         )
+        allocs = state.allocs_by_job(job.namespace, run.job_id)
+        cause = cause or next(
+            (f" ({each.desired_description})" for each in allocs if each.desired_description), ""
+        )
         headline = f"its last launch, {run.job_id}, failed{cause}. It is {headline}"
+    for each in row.runs if row is not None else ():
+        launch = None if each.outcome else state.job(job.namespace, each.job_id)
+        if launch is not None and launch.status == JobStatus.PENDING:
+            waiting = why(state, launch, now_ns, with_chains=False, quotes=False)
+            if waiting.health == JobHealth.BLOCKED:
+                answer, headline = (
+                    replace(answer, groups=waiting.groups),
+                    f"its launch {launch.id} cannot be placed.",
+                )
+                break
     return replace(
-        answer, ok=run is None, headline=headline, next_launch_ns=row.next_ns if row is not None else 0
+        answer,
+        ok=run is None and not answer.groups,
+        headline=headline,
+        next_launch_ns=row.next_ns if row is not None else 0,
     )
 
 

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from daemon.model.base import decode, encode
-from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.model.tasks import CHILD_OOM, EventType, TaskEvent, TaskState
 
 #: first byte of data that was compressed with _USUAL; without it, the data is only encoded (a map, 0x80 and up).
 _DEFLATED = b"\x01"
@@ -34,6 +34,7 @@ _WINDOW_BITS = 12
 _RESTART_BYTES_MIN = 56
 _RESTARTING = EventType.RESTARTING.encode()
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
+_CHILD_OOM = CHILD_OOM.encode()
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
 
@@ -88,9 +89,9 @@ def mentions_restart(data: bytes) -> bool:
 
 
 def mentions_failure(data: bytes) -> bool:
-    """False when no restart policy and no time limit has acted on any task."""
+    """False when no restart policy and no limit has acted on any task."""
     text = _inflated(data) if len(data) > _RESTART_BYTES_MIN else b""
-    return _RESTARTING in text or _MAX_RUN in text
+    return _RESTARTING in text or _MAX_RUN in text or _CHILD_OOM in text
 
 
 def _inflated(data: bytes) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.alert import EVENT_NS, NOTIFIERS_MAX, QUEUE_MAX, SILENCES_MAX, StoredNotifier
+from daemon.model.alert import EVENT_NS, NOTIFIERS_MAX, QUEUE_MAX, REJECTED, SILENCES_MAX, StoredNotifier
 from daemon.model.errors import Conflict
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
@@ -55,15 +55,17 @@ def apply_report(draft: Draft, command: AlertsReport) -> None:
 
 @applies(NotifierAttempt)
 def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
-    """A delivered message leaves the queue."""
+    """A delivered or rejected message leaves the queue."""
     if (row := draft.tables.notifiers.get(command.name)) is None:
         return
+    queue = tuple(each for each in row.queue if each.id != command.message_id)
     if not command.message_id:
         row = replace(row, heartbeat_error=command.error)
+    elif command.error.startswith(REJECTED):
+        row = replace(row, queue=queue, error=command.error, dropped=row.dropped + 1)
     elif command.error:
         row = replace(row, error=command.error)
     else:
-        queue = tuple(each for each in row.queue if each.id != command.message_id)
         row = replace(row, queue=queue, error="", dropped=0, delivered_ns=draft.day_ns)
     draft.put(draft.tables.notifiers, row)
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from daemon.model.authority import HTTPS, HTTPS_SINCE
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
@@ -79,6 +81,7 @@ class Incoming:
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
         if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
             _keep_https_root(old, new)
+            _keep_what_was_sent(old, new)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new, old.feature_level)
@@ -131,6 +134,19 @@ def _settle_volumes(new: Tables, level: int) -> None:
     if new.feature_level < OPERATIONS_SINCE <= level:
         for each in Volumes(new).earlier_bindings():
             new.bindings.put(new.bindings.key_of(each), each)
+
+
+def _keep_what_was_sent(old: Tables, new: Tables) -> None:
+    """The receivers of notifications do not go back in time."""
+    new.carry_over(old, "silences")
+    for row in list(new.reported.values()):
+        new.reported.pop(new.reported.key_of(row))
+    for row in old.reported.values():
+        if row.notifier in new.notifiers:
+            new.reported.put(new.reported.key_of(row), row)
+    for notifier in list(new.notifiers.values()):
+        current = old.notifiers.get(notifier.name)
+        new.notifiers.put(notifier.name, replace(notifier, queue=current.queue if current else ()))
 
 
 def _keep_https_root(old: Tables, new: Tables) -> None:

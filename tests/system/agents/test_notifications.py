@@ -10,6 +10,7 @@ import psutil
 import pytest
 from aiosmtpd.controller import Controller
 
+from daemon.model.alert import REJECTED
 from daemon.server.alerts import sender
 from tests.support.harness import wait_for, with_word
 from tests.support.loopback import logs, loopback_cluster
@@ -56,6 +57,8 @@ class Receivers:
         return b""
 
     async def handle_DATA(self, server, session, envelope):
+        if "gone@example.com" in envelope.rcpt_tos:
+            return "550 no such mailbox"
         if self.is_down:
             return "451 try again later"
         self.mails.append(email.message_from_bytes(envelope.content, policy=email.policy.default))
@@ -123,6 +126,17 @@ async def test_a_redirect_is_a_failure_and_a_helper_that_hangs_is_killed(receive
     with socket.create_server(("127.0.0.1", 0)) as mute:
         assert await sender.send({"url": f"http://127.0.0.1:{mute.getsockname()[1]}"})
     assert not with_word("daemon.notify", psutil.Process().children())
+
+
+async def test_an_error_of_mail_has_its_cause_and_says_whether_to_retry(receivers):
+    async def error(to):
+        url = f"mailto://127.0.0.1:{receivers.smtp.port}?from=encamp@example.com&to={to}@example.com"
+        return await sender.send({"url": url, "payload": {"counts": {}, "text": "text", "title": "title"}})
+
+    receivers.is_down = True
+    final, passing = await error("gone"), await error("ops")
+    assert final.startswith(REJECTED) and "no such mailbox" in final
+    assert not passing.startswith(REJECTED) and "try again later" in passing
 
 
 @pytest.mark.long

@@ -51,9 +51,12 @@ def test_a_spike_is_recorded_and_a_damaged_file_harms_no_task(make_agent: AgentF
 @pytest.mark.runc
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0 or shutil.which("runc") is None, reason="needs root and runc")
-def test_a_task_that_is_killed_at_once_is_proposed_more(make_agent: AgentFactory) -> None:
+@pytest.mark.parametrize("script", ["exec tail /dev/zero", "tail /dev/zero; sleep 300"])
+def test_a_task_or_its_child_is_killed_at_once_and_is_proposed_more(
+    make_agent: AgentFactory, script: str
+) -> None:
     agent = make_agent(BOTH_ROLES + WITH_RAW_EXEC, dev=False).start()
-    job = service("leak", driver="exec", args='["-c", "exec tail /dev/zero"]', memory=64)
+    job = service("leak", driver="exec", args=json.dumps(["-c", script]), memory=64)
     agent.run("job", "run", "-detach", agent.job(job))
     wait_for(
         "the kill", lambda: "OOM-killed" in agent.run("job", "recommend", "leak").stdout, detail=agent.tail

@@ -13,10 +13,12 @@ import pytest
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings, SnapshotSettings
 from daemon.consensus.snapshot_file import read_file
+from daemon.model.alert import Alert, Notifier, Reported
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
+from daemon.state.commands import AlertsReport, NotifierPut
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.cluster import RestorePart
 from daemon.state.snapshots.snapshot import FRAME
@@ -311,3 +313,25 @@ async def test_new_keys_get_a_backup_before_the_next_is_due(network: Network, tm
     await host.server.leader.key_rotation.ensure_key()
     await asyncio.sleep(200)
     assert len(list(tmp_path.glob("b/*.snap"))) == 2
+
+
+async def test_a_restore_keeps_what_the_receivers_of_notifications_know(network: Network) -> None:
+    await network.three()
+    leader = await network.leader()
+    context = leader.server.context
+
+    async def report(id_: str, *forgotten: str) -> None:
+        row = Reported(notifier="ops", alert=Alert(id=id_, summary=""), time_ns=context.clock.now_ns())
+        await context.propose(
+            AlertsReport(time_ns=row.time_ns, name="ops", reported=(row,), forgotten=forgotten)
+        )
+
+    await until("level 4", lambda: context.state.feature_level >= 4)
+    await context.propose(
+        NotifierPut(time_ns=context.clock.now_ns(), spec=Notifier(name="ops", url_from="none"))
+    )
+    await report("job/default/before")
+    pieces = await save(leader)
+    await report("job/default/after", "job/default/before")
+    await restore(leader, pieces)
+    assert [each.alert.id for each in context.state.table("reported").values()] == ["job/default/after"]

@@ -11,7 +11,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import PermissionDenied
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS
 from daemon.model.job import ReschedulePolicy
-from daemon.model.tasks import TaskState
+from daemon.model.tasks import CHILD_OOM, TaskState
 from daemon.node.runner import task_events as e
 from daemon.server.gc.rules import Ages, collectable
 from daemon.server.job_health import HealthIndex, counts_of, failures_of, health_of
@@ -57,6 +57,9 @@ class Placed(World):
     [
         ([ended(exit_code=3), AGAIN], ["exit"]),
         ([ended(), AGAIN], ["exit"]),
+        ([e.driver_note(2, CHILD_OOM)], ["oom"]),
+        ([e.driver_note(2, CHILD_OOM), ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
+        ([e.driver_note(2, CHILD_OOM), ended(10**10, exit_code=3, oom_killed=True), AGAIN], ["exit", "oom"]),
         ([ended(signal=9, oom_killed=True), AGAIN], ["oom"]),
         ([e.driver_failure(5, "no image"), AGAIN], ["start"]),
         ([e.restart_signaled(2, "a check fails"), e.killing(3, "", 1), ended(signal=2), AGAIN], ["check"]),

@@ -112,7 +112,9 @@ def begin(recorder, name, sample=None):
     job = make_job()
     alloc = Allocation(id=name, name="", job_id="web", task_group="g", node_id="")
     driver = SimpleNamespace(name=name, sample=sample, capabilities=SimpleNamespace(fs_isolation="none"))
-    recorder.begin(name, driver, Placed(alloc=alloc, job=job, group=job.task_groups[0]), "t", is_new=True)
+    recorder.begin(
+        name, driver, Placed(alloc=alloc, job=job, group=job.task_groups[0]), "t", is_new=True, on_oom=print
+    )
 
 
 async def test_what_a_full_disk_refuses_is_written_later(file, monkeypatch):

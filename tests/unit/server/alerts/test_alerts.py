@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.config.settings import ServerSettings
-from daemon.model.alert import Notifier
+from daemon.model.alert import REJECTED, Notifier
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
@@ -293,3 +293,22 @@ async def test_a_write_that_arrives_twice_takes_effect_once(kit):
     ]):  # fmt: skip
         fields["write_id"] = WriteId(writer="w", number=number + 1)
         assert (await do(kit, operation, **fields)).index == (await do(kit, operation, **fields)).index
+
+
+async def test_a_rejected_message_does_not_block_the_next_and_a_purge_is_no_recovery(kit, got):
+    await notifier(kit, after_ns=0)
+    got.problem = f"{REJECTED}too large"
+    await kit.run(make_job())
+    await got.within(10)
+    assert "too large" in (await do(kit, api.NOTIFIER_GET, name="ops")).notifier.problem
+    got.problem = ""
+    await kit.purge("web")
+    assert await got.within(90) == [{"job/default/web": "resolved"}]
+    assert got.messages[0]["dropped"] == 1 and "without a recovery" in got.messages[0]["title"]
+
+
+async def test_job_why_explains_a_launch_that_fits_nowhere(kit):
+    await kit.run(make_job("nightly", type=JobType.BATCH, periodic=PeriodicConfig(specs=("@yearly",))))
+    await kit.settled((await do(kit, api.PERIODIC_FORCE, job_id="nightly")).eval_id)
+    found = await kit.why("nightly")
+    assert not found.ok and "cannot be placed" in found.headline and found.groups[0].lines
