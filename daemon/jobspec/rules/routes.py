@@ -46,6 +46,11 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
     report.need(
         has_label or is_inside, "port", message, 'port = "http", with network { port "http" {} } in the group'
     )
+    segments = [segment for each in group.networks for segment in each.segments]
+    message = "the ingress nodes cannot reach a group whose networks are all internal"
+    report.need(
+        not (segments and all(each.internal for each in segments)), "", message, "add a network that is not"
+    )
     ports = (port for each in group.networks for port in (*each.reserved_ports, *each.dynamic_ports))
     is_published = has_label or any(
         str(each.to or each.value) == service.port_label and not each.loopback for each in ports

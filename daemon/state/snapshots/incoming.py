@@ -10,12 +10,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from daemon.model.authority import HTTPS, HTTPS_SINCE
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
 from daemon.model.volume import OPERATIONS_SINCE
 from daemon.state.commands.base import LEAP
 from daemon.state.key_table import KeyTable
+from daemon.state.routes import Routes
 from daemon.state.snapshots.reader import SnapshotReader
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.tables import TOPICS, Tables
@@ -79,6 +82,10 @@ class Incoming:
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
         if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
             _keep_https_root(old, new)
+            _keep_what_was_sent(old, new)
+            if (ingress := old.ingress.get("")) is not None:
+                # a node whose approval was revoked must not get the keys again
+                new.ingress.put("", replace(Routes(new).settings, approved=ingress.approved))
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new, old.feature_level)
@@ -131,6 +138,19 @@ def _settle_volumes(new: Tables, level: int) -> None:
     if new.feature_level < OPERATIONS_SINCE <= level:
         for each in Volumes(new).earlier_bindings():
             new.bindings.put(new.bindings.key_of(each), each)
+
+
+def _keep_what_was_sent(old: Tables, new: Tables) -> None:
+    """The receivers of notifications do not go back in time."""
+    new.carry_over(old, "silences")
+    for row in list(new.reported.values()):
+        new.reported.pop(new.reported.key_of(row))
+    for row in old.reported.values():
+        if row.notifier in new.notifiers:
+            new.reported.put(new.reported.key_of(row), row)
+    for notifier in list(new.notifiers.values()):
+        current = old.notifiers.get(notifier.name)
+        new.notifiers.put(notifier.name, replace(notifier, queue=current.queue if current else ()))
 
 
 def _keep_https_root(old: Tables, new: Tables) -> None:

@@ -272,3 +272,27 @@ def test_backslashes_in_a_command_are_read_as_compose_does(job):
         "",
         "h",
     ]
+
+
+def test_a_route_publishes_only_the_port_for_the_ingress_nodes(job, tmp_path):
+    made = job(
+        one("expose: [80]\nx-encamp: {route: [a.com, {host: a.com, path: /api, port: 90, allow: 10.0.0.1}]}")
+    )
+    assert [(each.route.id, each.route.allow) for each in made.claims] == [
+        ("a.com", ()),
+        ("a.com/api", ("10.0.0.1",)),
+    ]
+    assert [each.label for each in made.group("app").networks[0].dynamic_ports] == [
+        "encamp-route-80",
+        "encamp-route-90",
+    ]
+    for keys, problem in (
+        ("expose: [80, 90]", "needs the container's port"),
+        ("expose: [80]\nnetwork_mode: host", "network_mode bridge"),
+        ("expose: [80]\nnetworks: [back]", "all internal"),
+    ):
+        result = read(
+            tmp_path / "shop",
+            one(f"{keys}\nx-encamp: {{route: a.com}}", "networks: {back: {internal: true}}"),
+        )
+        assert result.job is None and problem in render(result.diagnostics)

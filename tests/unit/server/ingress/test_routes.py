@@ -19,7 +19,6 @@ from daemon.model.resources import Network, Port
 from daemon.model.route import Route
 from daemon.model.scopes import Namespace
 from daemon.model.service import Health, Service, ServiceInstance
-from daemon.model.variable import Variable
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
 from tests.support.aclkit import WITH_ACLS, ask, token_for
@@ -151,7 +150,7 @@ async def test_a_host_name_belongs_to_a_namespace_and_a_path_to_a_running_job(ki
             await kit.run(rival)
     await kit.run(job("b", path="/api"))
     with pytest.raises(InvalidInput, match="has the requests"):
-        await kit.do(api.JOB_REVERT, id="a", version=0)
+        await kit.do(api.JOB_REVERT, job_id="a", job_version=0)
     token = await token_for(kit, "rival", 'namespace "rival" { policy = "write" }')
     assert not (await ask(kit, api.ROUTE_LIST, token, namespace="*")).routes
     with pytest.raises(NotFound):
@@ -208,13 +207,13 @@ async def test_only_an_approved_node_gets_keys(kit):
     assert HOST in (await kit.news()).config.certificates and not (await kit.news(other)).config.certificates
     await kit.do(api.INGRESS_APPROVE, id=other.id)
     assert (await kit.news(other)).config.certificates
-    await kit.do(api.NODE_DEREGISTER, id=other.id)
+    await kit.do(api.NODE_PURGE, node_id=other.id)
     assert not (await kit.news(await kit.node("n2", secret_id="another machine"))).config.certificates
 
 
 async def test_variables_are_read_with_the_rights_of_the_job(kit):
     async def put(path, **items):
-        await kit.do(api.VARIABLE_PUT, variable=Variable(namespace="default", path=path, items=items))
+        await kit.do(api.VARIABLE_PUT, path=path, items=items)
 
     await put("nomad/jobs/other", ann="secret")
     await kit.run(job(basic_auth="nomad/jobs/other", tls="nomad/jobs/shop"))
