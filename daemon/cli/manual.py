@@ -5,13 +5,35 @@ The pages are those of docs/. An installed package contains them as `daemon/docs
 
 from __future__ import annotations
 
+import math
 import re
+from collections import Counter
+from collections.abc import Mapping
 from importlib.resources import files
+from typing import NamedTuple
 
 #: folders in which each file is a topic.
 _FOLDERS = ("", "manual", "reference")
 _COMMENT = re.compile(r"^<!--.*-->\n\n", re.MULTILINE)
 _LINK = re.compile(r"(?<!\w)\[([^\]]+)\]\(([^)\s]+)\)")
+#: former topics, and other words for a page.
+ALIASES = {
+    "service": "systemd", "secrets": "variables", "cron": "launched-jobs", "traefik": "proxies",
+    "terraform": "api-clients", "notifications": "alerts", "canary": "updates", "docker": "containers", "recover": "recovery",
+}  # fmt: skip
+_FILLERS = frozenset(
+    ["a", "an", "the", "to", "of", "in", "on", "for", "with", "how", "do", "i", "is", "my", "can", "what"]
+)
+#: they mention everything, and rarely say how to do it.
+_SECONDARY = ("changelog", "decisions", "benchmarks", "commands", "http-routes", "compatibility")
+
+
+class Hit(NamedTuple):
+    """A section that has all words of a search, and its best line."""
+
+    topic: str
+    section: str
+    line: str
 
 
 def pages() -> dict[str, str]:
@@ -49,3 +71,40 @@ def without_links(text: str, topics: frozenset[str]) -> str:
         return named if label.endswith(".md") else f"{label} ({named})"
 
     return _LINK.sub(worded, _COMMENT.sub("", text))
+
+
+def _stems(text: str) -> list[str]:
+    words = re.findall(r"[a-z0-9]+", text.lower())
+    return [re.sub(r"(?<=...)(ing|ies|ed|es|[esy])$", "", each) for each in words if each not in _FILLERS]
+
+
+def topic_for(words: str, found: Mapping[str, str]) -> str | None:
+    """The page that these words name, also in the singular or the plural."""
+    names = ALIASES | {each: each for each in found}
+    return names.get(words) or next(
+        (topic for name, topic in names.items() if _stems(name) == _stems(words)), None
+    )
+
+
+def search(words: str, found: Mapping[str, str]) -> list[Hit]:
+    """The best sections first: those that have the words in a heading, in one line, or often for their length."""
+    wanted, scored = set(_stems(words)), []
+    for topic, page in found.items() if wanted else ():
+        for part in re.split(r"^(?=##+ )", _LINK.sub(r"\1", page), flags=re.MULTILINE):
+            if (
+                not all(each in part.lower() for each in wanted)
+                or not wanted <= (counts := Counter(_stems(part))).keys()
+            ):
+                continue
+            line = max(
+                part.splitlines()[1:],
+                key=lambda each: (len(wanted.intersection(_stems(each))), bool(each)),
+                default="",
+            )
+            score = sum(math.log(1 + counts[each] / (1 + counts.total() / 200)) for each in wanted)
+            for weight, text in ((2, heading(part)), (1, heading(page)), (1, line)):
+                score += weight * len(wanted.intersection(_stems(text)))
+            scored.append(
+                (-score / (2 if topic in _SECONDARY else 1), Hit(topic, heading(part), line.strip()))
+            )
+    return [hit for _, hit in sorted(scored)]

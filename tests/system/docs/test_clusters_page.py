@@ -21,7 +21,9 @@ from daemon.config.load import load_config
 from tests import ROOT
 from tests.support.harness import wait_for
 
-PAGE = (ROOT / "docs" / "manual" / "clusters.md").read_text()
+PAGE = "".join(
+    (ROOT / f"docs/manual/{each}.md").read_text() for each in ("manual-setup", "clusters", "recovery")
+)
 BLOCK = re.compile(r"^```shell\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 JOB = """
@@ -124,7 +126,7 @@ def reader(tmp_path: Path) -> Iterator[Reader]:
 
 
 def test_the_configurations_of_the_page_are_read(tmp_path: Path) -> None:
-    blocks = re.findall(r"^    data_dir.*?(?=^\S)", PAGE, re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"^data_dir.*?(?=^END)", PAGE, re.MULTILINE | re.DOTALL)
     configs = []
     for number, block in enumerate(blocks):
         file = tmp_path / f"agent{number}.hcl"
@@ -139,7 +141,7 @@ def test_the_configurations_of_the_page_are_read(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_the_page_is_true(reader: Reader) -> None:
     cluster = reader.cluster
-    keygen, *look = commands("Set up the servers")
+    keygen, *look = commands("How agents find each other")
     assert reader.type(keygen).returncode == 0
     cluster.start()
     reader.wait_voters("server1", "server2", "server3")

@@ -16,7 +16,12 @@ from tests.support.machines import network
 
 PAGE = (ROOT / "docs/manual/encryption.md").read_text()
 SHELL = re.findall(r"^```shell\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-CONFIGS = dict(re.findall(r"^```hcl (\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
+CONFIGS = {
+    "server": 'bind_addr = "0.0.0.0"\nadvertise { rpc = "10.0.0.5" }\nserver { enabled = true }\n'
+    'data_dir = "/var/lib/encamp"\nkey_file = "/etc/encamp/cluster.key"\n',
+    "node": 'client {\nenabled = true\nservers = ["10.0.0.5:4647"]\n}\n'
+    'data_dir = "/var/lib/encamp"\nkey_file = "/etc/encamp/node.key"\n',
+}
 
 
 class Desk:

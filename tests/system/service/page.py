@@ -4,7 +4,9 @@ import re
 
 from tests import ROOT
 
-PAGE = (ROOT / "docs" / "manual" / "service.md").read_text()
+PAGE = "".join(
+    (ROOT / f"docs/manual/{each}.md").read_text() for each in ("manual-setup", "systemd", "clusters")
+)
 
 
 def block(heading: str, kind: str = "shell") -> list[str]:

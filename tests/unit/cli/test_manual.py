@@ -22,7 +22,11 @@ PAGES = (
     "launched-jobs.md",
     "getting-started.md",
     "install.md",
+    "logs.md",
+    "manual-setup.md",
+    "outages.md",
     "quarantine.md",
+    "recovery.md",
     "simulate.md",
     "troubleshooting.md",
     "updates.md",
@@ -67,14 +71,9 @@ def test_job_files_are_valid(page: str, text: str) -> None:
     assert not result.diagnostics
 
 
-def test_every_command_is_in_the_manual() -> None:
-    shown = {" ".join(line.split()[1:end]) for line in shell_lines() for end in (2, 3, 4, 5)}
-    text = (MANUAL / "cli.md").read_text()
-    for entry in TABLE:
-        if entry.target:
-            assert (
-                entry.path in shown or f"`encamp {entry.path}" in text or f"(encamp {entry.path}" in text
-            ), entry.path
+def test_every_command_is_in_the_reference() -> None:
+    text = (MANUAL / "../reference/commands.md").read_text()
+    assert not [each.path for each in TABLE if each.target and f"encamp {each.path}" not in text]
 
 
 def test_links_lead_somewhere() -> None:

@@ -70,3 +70,19 @@ def test_messages_name_pages_that_are_there():
         for topic in re.findall(r"`encamp help ([a-z-]+)`", path.read_text())
     }
     assert {"compatibility", "agent-configuration"} <= named <= {*pages(), "job"}
+
+
+def test_words_lead_to_their_page(capsys):
+    same = {each: each for each in ("upgrade", "install", "alerts", "https", "logs")}
+    for word, topic in (
+        same | {"backup": "backups", "secrets": "variables", "cron": "launched-jobs", "service": "systemd"}
+    ).items():
+        assert main(["help", word]) == 0
+        assert capsys.readouterr().out.splitlines()[0] == pages()[topic].splitlines()[0]
+    for words, topic in {
+        "how do I move a volume": "volumes",
+        "rotating the cluster key": "encryption",
+        "disk full": "outages",
+    }.items():
+        assert main(["help", *words.split()]) == 0
+        assert capsys.readouterr().out.startswith(f"encamp help {topic}:")
