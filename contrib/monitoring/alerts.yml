@@ -15,7 +15,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The servers have no leader, so that nothing can be changed"
-          description: "encamp server members -stale; encamp help clusters"
+          description: "encamp server members -stale; encamp help recovery"
       - alert: EncampServerCannotWrite
         expr: encamp_raft_fault == 1
         labels: {severity: critical}
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Many nodes vanished at once; the work of {{ $value }} of them waits to be replaced"
-          description: "encamp node status; encamp help clusters"
+          description: "encamp node status; encamp help outages"
       - alert: EncampNothingFits
         expr: sum(encamp_allocations{status="queued"}) > 0
         for: 15m

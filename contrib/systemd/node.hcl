@@ -1,4 +1,4 @@
-# A node, which runs tasks. Name your servers, and copy node.key to /etc/encamp (`encamp help clusters`).
+# A node, which runs tasks. Name your servers, and copy node.key to /etc/encamp (`encamp help manual-setup`).
 data_dir = "/var/lib/encamp"
 key_file = "/etc/encamp/node.key"
 

@@ -1,4 +1,4 @@
-# A server. With three servers, see `encamp help clusters`; all settings: `encamp help agent-configuration`.
+# A server. With three servers, see `encamp help manual-setup`; all settings: `encamp help agent-configuration`.
 data_dir = "/var/lib/encamp"
 
 server {

@@ -18,9 +18,16 @@ _COMMENT = re.compile(r"^<!--.*-->\n\n", re.MULTILINE)
 _LINK = re.compile(r"(?<!\w)\[([^\]]+)\]\(([^)\s]+)\)")
 #: former topics, and other words for a page.
 ALIASES = {
-    "service": "systemd", "secrets": "variables", "cron": "launched-jobs", "traefik": "proxies",
-    "terraform": "api-clients", "notifications": "alerts", "canary": "updates", "docker": "containers", "recover": "recovery",
-}  # fmt: skip
+    "service": "systemd",
+    "secrets": "variables",
+    "cron": "launched-jobs",
+    "traefik": "proxies",
+    "terraform": "api-clients",
+    "notifications": "alerts",
+    "canary": "updates",
+    "docker": "containers",
+    "recover": "recovery",
+}
 _FILLERS = frozenset(
     ["a", "an", "the", "to", "of", "in", "on", "for", "with", "how", "do", "i", "is", "my", "can", "what"]
 )

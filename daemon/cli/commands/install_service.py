@@ -191,7 +191,7 @@ def check_reachable(*paths: Path) -> None:
             if folder in _HIDDEN or not folder.stat().st_mode & stat.S_IXOTH:
                 raise Conflict(
                     f"a server runs as the user encamp, which cannot access {folder}, and so cannot run {path}. "
-                    "Install encamp and its Python elsewhere, such as in /opt/encamp (`encamp help service`)"
+                    "Install encamp and its Python elsewhere, such as in /opt/encamp (`encamp help install`)"
                 )
 
 

@@ -35,7 +35,7 @@ class Installer:
         if old and not self.force and (risk := downgrade_risk(old.release, release)):
             raise Conflict(
                 f"encamp {release.version} may be unable to read the data of the installed {old.release.version}: "
-                f"{risk}. Nothing was changed. Read `encamp help install` before you add -force"
+                f"{risk}. Nothing was changed. Read `encamp help upgrade` before you add -force"
             )
         new = versions.add(unpacked, release)
         if old and old.home == new.home:
@@ -130,7 +130,7 @@ class Installer:
             return "There is no upgrade to roll back"
         version = old.name
         if risk := rollback_risk(old.release, new.release):
-            return f"It was not rolled back to {version}, because {risk}; see `encamp help install`"
+            return f"It was not rolled back to {version}, because {risk}; see `encamp help upgrade`"
         self.versions.select(old, None)
         self.versions.confirm()
         self.service.restore_units()

@@ -141,7 +141,7 @@ def test_the_configurations_of_the_page_are_read(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_the_page_is_true(reader: Reader) -> None:
     cluster = reader.cluster
-    keygen, *look = commands("How agents find each other")
+    keygen, look = ["operator", "keygen", "keys"], commands("How agents find each other")
     assert reader.type(keygen).returncode == 0
     cluster.start()
     reader.wait_voters("server1", "server2", "server3")
