@@ -135,11 +135,11 @@ class BlockedEvals:
         """Forget everything, after the loss of leadership."""
         self.__init__()  # type: ignore[misc]
 
-    def stats(self) -> BlockedStats:
-        """Counts for users and metrics."""
+    def stats(self, parked: int = 0) -> BlockedStats:
+        """Counts for users and metrics. `parked`: those that wait behind an equal launch instead of here."""
         kept = self._blocked.values()
         return BlockedStats(
-            captured=sum(1 for e in kept if not e.node_id and not e.escaped_computed_class),
+            captured=parked + sum(1 for e in kept if not e.node_id and not e.escaped_computed_class),
             escaped=sum(1 for e in kept if not e.node_id and e.escaped_computed_class),
             nodes=sum(1 for e in kept if e.node_id),
             cancelable=len(self._cancelable),

@@ -31,6 +31,7 @@ from daemon.evaluation.flight import Flight, canceled, given_up, presumed_lost
 from daemon.evaluation.messages import Result
 from daemon.evaluation.pool import Pool
 from daemon.evaluation.run_queue import RunQueue
+from daemon.evaluation.siblings import Siblings, shape_of
 from daemon.evaluation.workers import Workers
 from daemon.fleet.neighbours import seeing
 from daemon.fleet.tracker import FleetTracker
@@ -81,6 +82,7 @@ class EvaluationService:
         self.broker = Broker()
         self.launches = RunQueue()
         self.blocked = BlockedEvals()
+        self.siblings = Siblings()
         self.tracker = FleetTracker()
         self.commits = Commits(
             self.tracker,
@@ -183,16 +185,22 @@ class EvaluationService:
             if before is not None:
                 self.launches.settled(before.id)
                 self.broker.remove(before.id)
+                self._again_from_blocked(self.siblings.leave(before.id))
             return
+        shape = shape_of(self._state, after) if after.status == EvalStatus.BLOCKED else None
+        if shape is None and (woken := self.siblings.leave(after.id)):
+            self._again_from_blocked(woken)
         if after.status != EvalStatus.PENDING:
             self.launches.settled(after.id)
         if after.status == EvalStatus.PENDING:
             if not self._lines_up(after):
                 self.broker.enqueue(after, self._now_ns())
         elif after.status == EvalStatus.BLOCKED:
-            self._again_from_blocked(self.blocked.block(after))
+            if shape is None or self.blocked.tracked(after.id) or not self.siblings.park(after, shape):
+                self._again_from_blocked(self.blocked.block(after))
         elif after.placed or self.blocked.tracked(after.id):
-            self.blocked.untrack(after.namespace, after.job_id, after.only_node)
+            for each in self.blocked.untrack(after.namespace, after.job_id, after.only_node):
+                self._again_from_blocked(self.siblings.leave(each.id))
         elif before is not None and before.status == EvalStatus.PENDING:
             self.broker.remove(after.id)
 
@@ -236,6 +244,7 @@ class EvaluationService:
         """Forget everything and read the state again, at the start or after a snapshot was installed."""
         self.broker.flush()
         self.blocked.flush()
+        self.siblings = Siblings()
         self.launches.flush()
         self._flights.clear()
         self._again.clear()

@@ -100,12 +100,14 @@ class Collector:
         """Remove the oldest ended allocations, until the limits are met or no other may be removed."""
         async with self._lock:
             going, kept = collectable(self._ended(), self._limits)
-            for one in (*going, *kept):
+            # together: with a write of the local state for each, removals fall behind a steady flow of short jobs
+            if surplus := going[: max(0, len(self._runners) - self._limits.gc_max_allocs)]:
+                ids = [each.alloc_id for each in surplus]
+                log.info("removing ended allocations beyond gc_max_allocs: %s", ", ".join(ids))
+                await self._remove(ids)
+            for one in (*going[len(surplus) :], *kept):
                 use = await asyncio.to_thread(self._disk.use)
-                # allocations that are kept for people are removed only for lack of disk space, not because of their
-                # number
-                count = len(self._runners) if one in going else 0
-                why = reason(use, count, self._limits)
+                why = reason(use, self._limits)
                 if not why:
                     return
                 log.info("removing ended allocation %s: %s", one.alloc_id, why)

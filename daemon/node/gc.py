@@ -36,7 +36,7 @@ class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
     inode_percent: float = 0.0
 
 
-def reason(use: DiskUse, allocs: int, limits: ClientSettings) -> str:
+def reason(use: DiskUse, limits: ClientSettings) -> str:
     """Why an allocation must be removed now, as a message. "" when none must."""
     if use.disk_percent > limits.gc_disk_usage_threshold:
         return (
@@ -44,8 +44,6 @@ def reason(use: DiskUse, allocs: int, limits: ClientSettings) -> str:
         )
     if use.inode_percent > limits.gc_inode_usage_threshold:
         return f"{use.inode_percent:.0f}% of the inodes are used, the limit is {limits.gc_inode_usage_threshold:g}%"
-    if allocs > limits.gc_max_allocs:
-        return f"the node holds {allocs} allocations, the limit is {limits.gc_max_allocs}"
     return ""
 
 

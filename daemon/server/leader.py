@@ -171,6 +171,6 @@ class Leader:
                 "worker_memory_bytes": [w.memory_bytes for w in service.pool.workers.values()],
             },
             "broker": asdict(service.broker.stats()),
-            "blocked": asdict(service.blocked.stats()),
+            "blocked": asdict(service.blocked.stats(parked=len(service.siblings))),
             "launches": {"waiting": len(service.launches), "refused_busy": self.admission.refused},
         }

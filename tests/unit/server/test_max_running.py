@@ -6,14 +6,17 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy
+from daemon.model.resources import Resources
 from daemon.server.admission import Limits
 from daemon.server.config import ServerConfig
+from tests.support.banks import bank
 from tests.support.serverkit import Kit, make_job
 
 
@@ -130,3 +133,30 @@ async def test_a_busy_leader_says_when_to_come_back() -> None:
         await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=next(iter(children.ids))))
     finally:
         await kit.close()
+
+
+@pytest.mark.parametrize("count", bank([30], [300]))
+async def test_without_a_limit_the_work_for_each_waiting_launch_is_constant(kit, count):
+    state, commits = kit.server.context.state, kit.server.leader.evaluation.commits
+    node, resources = await kit.node(), Resources(cpu=1500, memory_mb=64)
+    await kit.run(
+        make_job(
+            "work", type=JobType.BATCH, parameterized_job=ParameterizedConfig(), task={"resources": resources}
+        )
+    )
+    ids = []
+    for _ in range(count):
+        launch = await kit.call(api.JOB_DISPATCH, api.JobDispatchRequest(job_id="work"))
+        await kit.settled(launch.eval_id)
+        ids.append(launch.dispatched_job_id)
+    # the first in the queue, then the one that has taken its place, and one behind them
+    for at, purge in ((2, False), (2, True), (5, False)):
+        await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=ids.pop(at), purge=purge))
+    while len(ids) > 10:
+        await kit.until("the two oldest", lambda: all(map(kit.live, ids[:2])))
+        await kit.report(node, *kit.live(ids.pop(0)), ClientStatus.COMPLETE)
+    await kit.node("n2", node_resources=replace(node.node_resources, cpu_shares=50_000))
+    await kit.until(
+        "all the others", lambda: all(map(kit.live, ids)) and all(each.terminal for each in state.evals())
+    )
+    assert commits.plans < 6 * count and not len(kit.server.leader.evaluation.siblings)
