@@ -166,7 +166,8 @@ async def _routes(app: Host) -> list[Row]:
         {"id": each.id, "url": each.url, "status": each.status, "job": each.job_id, "namespace": each.namespace,
          "instances": each.instances, "requests": each.requests_per_second,
          "certificate": certificate(each, app.now_ns())}
-        for each in (await app.runner.ask(ROUTE_LIST, app.namespace)).routes
+        for page in await app.runner.pages(ROUTE_LIST, app.namespace)
+        for each in page.routes
     ]  # fmt: skip
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from ipaddress import ip_network
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
@@ -24,7 +23,7 @@ def check_job_routes(job: Job, report: Report) -> None:
     """The rules between the routes of a job."""
     if not (claims := job.claims):
         return
-    message = "the launches of a periodic or parameterized job cannot have routes, as they would claim the same requests"
+    message = "the launches of a periodic or parameterized job cannot have routes: all would claim the same requests"
     report.need(job.periodic is None and job.parameterized_job is None, "", message)
     report.need(len(claims) <= _CLAIMS_MAX, "", f"a job can have at most {_CLAIMS_MAX} routes and redirects")
     for id_, count in Counter(each.route.id for each in claims).items():
@@ -102,6 +101,8 @@ def check_route(route: Route, report: Report) -> None:
 
 
 def _is_network(text: str) -> bool:
+    from ipaddress import ip_network
+
     try:
         ip_network(text)
     except ValueError:

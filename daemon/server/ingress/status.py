@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
@@ -98,7 +99,7 @@ class Status:
         instances = sum(bool(route.canary_percent) or not each.is_canary for each in backend.upstreams)
         fatal = [] if nodes else [_NO_NODE]
         if not instances and not claim.redirect_to:
-            fatal.append(f"there is no healthy instance; see `encamp job why {claim.job_id}`")
+            fatal.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
         fatal += filter(None, [self._routes.problems.get(route.id)])
         problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
         if any(

@@ -118,6 +118,14 @@ client {
     interface      = "eth1"
     reserved_ports = "22,80-81"
   }
+  ingress {
+    enabled = true
+    address = "10.0.0.1"
+    http_port = 81
+    https_port = 444
+    caddy = "/opt/caddy"
+    uid = 900
+  }
   artifact {
     http_read_timeout              = "5m"
     http_max_size                  = "2GB"

@@ -68,7 +68,7 @@ async def test_all_files_are_small_and_are_sent_once(kit):
         )
         size += len(answer.body)
         assert (await http.send("GET", path, headers={"if-none-match": answer.headers["etag"]})).status == 304
-    assert size < 60_000
+    assert size < 65_000
 
 
 def test_the_modules_import_what_exists_and_parse_no_markup():

@@ -174,7 +174,7 @@ async def test_the_page_of_an_object_measures_only_while_it_shows_the_usage(firs
             await hands.resize(*size)
             before = measured.total()
             await asyncio.sleep(2 * usage.ROUND_S)
-            assert ("Usage" in seen(hands.app), measured.total() > before) == (is_shown, is_shown)
+            assert ("─ Usage" in seen(hands.app), measured.total() > before) == (is_shown, is_shown)
 
 
 async def test_both_panels_of_the_details_are_about_the_same_row():

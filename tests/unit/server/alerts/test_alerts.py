@@ -196,8 +196,9 @@ async def test_a_new_leader_delivers_the_queue_and_reports_the_old_one(got):
         got.problem = "refused"
         await do(old, api.JOB_REGISTER, job=make_job())
         await got.within(10)
-        old.is_cut, got.problem = True, ""
+        old.is_cut = True
         await old.server.close()
+        got.problem = ""
         assert await got.within(30) == [
             {"job/default/web": "firing"},
             {f"cluster/server/{old.name}": "firing"},

@@ -4,6 +4,8 @@ import asyncio
 import errno
 import json
 from contextlib import asynccontextmanager, nullcontext, suppress
+from types import UnionType
+from typing import get_args
 
 import msgspec
 import pytest
@@ -108,6 +110,7 @@ def test_every_change_declares_what_its_line_names():
             kind = changes[name].request
             for part in path.split("."):
                 kind = {each.name: each.type for each in msgspec.structs.fields(kind)}[part]
+                kind = get_args(kind)[0] if isinstance(kind, UnionType) else kind
 
 
 async def test_a_line_says_what_was_changed_and_what_a_namespace_has_refused(tmp_path):

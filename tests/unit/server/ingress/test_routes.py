@@ -19,6 +19,7 @@ from daemon.model.resources import Network, Port
 from daemon.model.route import Route
 from daemon.model.scopes import Namespace
 from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
 from tests.support.aclkit import WITH_ACLS, ask, token_for
@@ -60,6 +61,13 @@ class Cluster(Kit):
         return {"chain": signing.sign(root, public, signing.Names(dns=[asked["host"]]), **common).certificate}
 
     async def do(self, operation, **fields):
+        if operation.is_write and operation.name.startswith(("Ingress.", "Route.")):
+            # it is sent again, as after a lost response
+            request = operation.request(
+                write_id=WriteId(writer=f"{self.server.context.state.index}", number=1), **fields
+            )
+            assert (first := await self.call(operation, request)) == await self.call(operation, request)
+            return first
         return await ask(self, operation, caller=Caller(Role.LOCAL), **fields)
 
     async def watch(self, node=None, **fields):
@@ -265,3 +273,9 @@ async def test_orders_wait_for_dns_back_off_and_renew(kit):
     await kit.do(api.INGRESS_ACME, acme=replace(ACME, directory="https://other.test"), accept_terms=True)
     await kit.route()
     assert kit.orders == 8
+
+
+async def test_the_web_ui_gets_a_route_only_with_tls(kit):
+    with pytest.raises(InvalidInput, match="the servers need"):
+        await kit.do(api.INGRESS_UI, route=Route(host=HOST))
+    await kit.do(api.INGRESS_UI)

@@ -299,6 +299,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *("BackupTarget.Upsert", "BackupTarget.Delete"),
             # and tests/unit/server/alerts/test_alerts.py these
             *("Notifier.Upsert", "Notifier.Delete", "Alert.Silence"),
+            # and tests/unit/server/ingress/test_routes.py these
+            *("Ingress.Approve", "Ingress.SetAcme", "Ingress.SetUI", "Route.Retry"),
         }
         state = kit.server.context.state
         for number, (name, request) in enumerate(asked.items()):
