@@ -9,6 +9,7 @@ from datetime import UTC
 from typing import Literal
 
 from daemon.api.diagnosis import Diagnosis
+from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
@@ -67,6 +68,7 @@ class Facts:
     volumes: Sequence[DynamicVolume] = ()
     #: name -> why it fails, or "". None: not known.
     notifiers: dict[str, str] | None = None
+    routes: Sequence[RouteStatus] = ()
 
     def ago(self, time_ns: int) -> str:
         return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
@@ -413,6 +415,17 @@ def _drivers(facts: Facts) -> _Found:
         )
 
 
+def _routes(facts: Facts) -> _Found:
+    if broken := [each.id for each in facts.routes if each.problems]:
+        yield (
+            "warning",
+            f"problems with {_names(broken)}",
+            f"`encamp route status {broken[0]}` explains them.",
+        )
+    elif facts.routes:
+        yield "ok", f"{many(len(facts.routes), 'route')} without a problem", ""
+
+
 def _notifiers(facts: Facts) -> _Found:
     if facts.notifiers:
         yield "ok", f"alerts are sent to {_names(list(facts.notifiers))}", ""
@@ -436,5 +449,6 @@ _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Settings": _settings,
     "Backups": _backups,
     "Drivers": _drivers,
+    "Routes": _routes,
     "Notifiers": _notifiers,
 }

@@ -81,9 +81,10 @@ class RouteUsageResponse(Answer, frozen=True, kw_only=True):
 
 
 class RouteRetryRequest(Write, frozen=True, kw_only=True):
-    """Try to get the certificate of a host name now."""
+    """Try to get the certificate of a host name now. `replace`: also if it has a valid one."""
 
     host: str
+    replace: bool = False
 
 
 class IngressNode(Wire, frozen=True, kw_only=True):

@@ -63,7 +63,7 @@ class AccessLog:
 
     def _route_of(self, request: _Request) -> str:
         for path, id_ in self._routes.get(request.host) or self._routes.get(
-            request.host.partition(":")[0].lower(), []
+            request.host.partition(":")[0].lower().rstrip("."), []
         ):
             if path == "/" or f"{request.uri.partition('?')[0].lower()}/".startswith(path):
                 return id_
@@ -88,4 +88,4 @@ class AccessLog:
     def errors(self, now_s: float) -> dict[str, str]:
         """For each route, why Caddy has recently failed to forward a request."""
         self._errors = {id_: each for id_, each in self._errors.items() if each[0] > now_s - _ERROR_KEPT_S}
-        return {id_: text for id_, (_, text) in self._errors.items()}
+        return {id_: f"{now_s - at_s:.0f} s ago, {text}" for id_, (at_s, text) in self._errors.items()}

@@ -59,7 +59,7 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
         )
     for each in sorted(config.frontends, key=lambda each: -len(each.route.path)):
         route = each.route
-        match = {"host": [route.host]} | (
+        match = {"host": [route.host, f"{route.host}."]} | (
             {"path": [route.path, f"{route.path}/*"]} if route.path != "/" else {}
         )
         if route.tls == NO_TLS:

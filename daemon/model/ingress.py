@@ -46,7 +46,7 @@ class Attempts(Wire, frozen=True, kw_only=True):
 class HostCertificate(Wire, frozen=True, kw_only=True):
     """A certificate that the leader has obtained, or is trying to obtain."""
 
-    #: `acme/HOST`, `cluster/HOST`, or `connect/` for the one that ingress nodes show to the service mesh.
+    #: `acme/HOST`, `cluster/HOST`, `variable/NAMESPACE/HOST`, or `connect/` for the ingress nodes in the service mesh.
     id: str
     chain: str = ""
     secret: Sealed | None = None

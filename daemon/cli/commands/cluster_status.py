@@ -12,6 +12,7 @@ from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.backups import REPOSITORY_LIST, TARGET_LIST
 from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
 from daemon.api.https import HTTPS_ROOT
+from daemon.api.ingress import ROUTE_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.framework import command, json_option, option
@@ -76,6 +77,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.targets = session.call(TARGET_LIST).targets
         facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
         facts.notifiers = {each.name: each.problem for each in session.call(NOTIFIER_LIST).notifiers}
+        facts.routes = session.call(ROUTE_LIST, namespace="*").routes
     return facts
 
 

@@ -74,11 +74,12 @@ def usage(session: Session, url: str, period_s: float, as_json: bool) -> None:
 
 @command("retry", example="encamp route retry shop.example.com")
 @click.argument("host")
+@option("-replace", is_flag=True, help="Replace a valid certificate and its key. Needs operator:write.")
 @with_session
-def retry(session: Session, host: str) -> None:
+def retry(session: Session, host: str, replace: bool) -> None:
     """Try to get a certificate now, instead of at the time that `encamp route status` shows."""
     found = _routes(session, host)[0]
-    session.call(api.ROUTE_RETRY, host=found.route.host, namespace=found.namespace)
+    session.call(api.ROUTE_RETRY, host=found.route.host, namespace=found.namespace, replace=replace)
     session.console.line(f"Trying again; `encamp route status {found.route.host}` shows the result.")
 
 

@@ -8,7 +8,7 @@ import { requestsCard } from "./usage.js";
 import { ago, badge, card, empty, facts, heading, link, mono, notice, outside, table } from "./widgets.js";
 
 const owner = (each) => (each.JobID ? link(to.job(each.JobID, each.Namespace), each.JobID) : "web UI");
-const certificate = ({ Certificate: own }) => (own?.Source ? [`${own.Source}, expires `, ago(own.Expires * 1e9)] : "none");
+const certificate = ({ Certificate: own }) => (own?.Source ? [`${own.Source}, ${own.Expires * 1000 < Date.now() ? "expired" : "expires"} `, ago(own.Expires * 1e9)] : "none");
 const COLUMNS = [
   { title: "Job", class: "wide", cell: owner },
   { title: "Instances", class: "wide", cell: (each) => (each.RedirectTo ? "redirect" : number(each.Instances)) },

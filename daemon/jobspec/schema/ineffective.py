@@ -36,6 +36,10 @@ def warn_about_ineffective_keys(definition: BlockDef, fields: Fields, reader: Re
                         reader.found.append(
                             warning(f'"{key}" has no effect: {reason}', place, suggestion=advice)
                         )
+            for key in ("allow", "basic_auth") if name == "route" and not reader.api else ():
+                if key in block.values and not block.values[key]:
+                    place = reader.places.get((*block.path, key), block.range)
+                    reader.found.append(warning(f'"{key}" is empty, so it keeps no client out', place))
             warn_about_ineffective_keys(child.block, block, reader)
 
 

@@ -12,7 +12,7 @@ from daemon.jobspec.rules.problem import Report
 from daemon.jobspec.rules.routes import check_route
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.ingress import IngressConfig
+from daemon.model.ingress import Attempts, IngressConfig
 from daemon.model.route import ACME, NO_TLS, Route
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -71,7 +71,22 @@ class IngressEndpoints:
         }
         if not (namespace_of(request.namespace) in owners or (owners and is_operator)):
             raise NotFound(f"there is no route for {request.host[:260]!r}")
-        row = self._context.state.routes.certificates.get(f"{ACME}/{request.host}")
+        rows = self._context.state.routes.certificates
+        if request.replace:
+            served = routes.served.get(request.host)
+            if (
+                not is_operator
+                or served is None
+                or (row := rows.get(f"{served.source}/{request.host}")) is None
+            ):
+                raise Conflict(
+                    "only an operator can replace a certificate, and only one from ACME or the cluster"
+                )
+            # one from another issuer is due at once
+            return await self._propose(
+                CertificatesUpdate(time_ns=0, issued=(replace(row, issuer="", attempts=Attempts()),))
+            )
+        row = rows.get(f"{ACME}/{request.host}")
         if row is None or not row.attempts.next_ns:
             raise Conflict(
                 f"no attempt to get a certificate for {request.host} is waiting; see `encamp route status`"

@@ -106,12 +106,19 @@ class UsageEndpoints:
         window, ui = Window.of(since, until, now), state.routes.settings.ui
         is_ui = ui is not None and ui.id == request.route and call.rights.has("operator:read")
         namespace = "" if is_ui else namespace_of(request.namespace)
-        asked = api.ReadUsageRequest(
-            id="", namespace=namespace, job_id=route_series(request.route), **window._asdict()
-        )
-        found, missing = await self._gather(
-            [each.id for each, _ in routes.nodes() if routes.is_approved(each)], asked, call
-        )
+        asked = api.ReadUsageRequest(id="", namespace=namespace, job_id=route_series(request.route))
+        nodes = [each.id for each, _ in routes.nodes() if routes.is_approved(each)]
+        found, missing = await self._gather(nodes, replace(asked, **window._asdict()), call)
+        # a young route gets a finer chart, unless that would wait for a node again
+        if (
+            found.tasks
+            and not missing
+            and (finer := Window.of(found.tasks[0].first, until, now)).step < window.step
+        ):
+            window, (found, missing) = (
+                finer,
+                await self._gather(nodes, replace(asked, **finer._asdict()), call),
+            )
         points = []
         for time, bucket in sorted(found.tasks[0].buckets.items()) if found.tasks else ():
             each, seconds = Requests(*bucket[: len(Requests._fields)]), max(3, min(window.step, now - time))

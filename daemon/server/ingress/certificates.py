@@ -101,9 +101,17 @@ class CertificateController(Controller):
         due = [id_ for id_, name in own.items() if due_ns(rows.get(id_), roots[name]) <= now_ns]
         unused = (each for each in rows.values() if each.id not in own and each.id not in ordered)
         deleted = sorted(each.id for each in unused if max(each.expires_ns, each.attempts.next_ns) < now_ns)
-        if due or deleted:
+        copies = tuple(
+            self._row(each.copy_id, each.pair.chain, each.pair.key, "", each.expires_ns)
+            for each in served.values()
+            if each.copy_id
+            and each.pair
+            and each.expires_ns > now_ns
+            and getattr(rows.get(each.copy_id), "chain", "") != each.pair.chain
+        )
+        if due or deleted or copies:
             issued = tuple(self._sign(id_, own[id_], roots[own[id_]]) for id_ in due[:_BATCH])
-            await self._store(issued=issued, deleted=tuple(deleted))
+            await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
             return 0
         if acme is not None:
             for at_ns, id_ in sorted(

@@ -50,6 +50,8 @@ class Served(NamedTuple):
     expires_ns: int = 0
     #: what is wrong with its variable.
     problem: str = ""
+    #: where a variable's certificate is kept, so that a mistake in its renewal does not take it away.
+    copy_id: str = ""
 
 
 def _version(value: Any) -> str:
@@ -210,14 +212,19 @@ class RouteController(Controller):
         if wanted not in TLS_MODES:
             from daemon.server.ingress.pem import checked
 
+            items, copy_id = None, f"variable/{claim.namespace}/{host}"
             try:
                 items = self._items(claim, wanted)
                 own = checked(items.get("certificate", ""), items.get("key", ""))
-                if own.covers(host):
-                    return Served(wanted, wanted, own.pair, own.expires_ns)
-                problem = f"variable {wanted}: the certificate is not valid for {host}"
+                if own.covers(host) and own.expires_ns > self._context.clock.wall_ns():
+                    return Served(wanted, wanted, own.pair, own.expires_ns, copy_id=copy_id)
+                raise InvalidInput(
+                    "the certificate " + ("has expired" if own.covers(host) else f"is not valid for {host}")
+                )
             except InvalidInput as error:
                 problem = f"variable {wanted}: {error.message}"
+            if items is not None and (last := self._stored(copy_id))[0] is not None:
+                return Served(wanted, wanted, *last, f"{problem}; the previous one stays in use")
         for source in (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER):
             pair, expires_ns = self._stored(f"{source}/{host}")
             if pair is not None:

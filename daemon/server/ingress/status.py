@@ -109,9 +109,11 @@ class Status:
         ):
             problems.append("an instance has a loopback address, which the other ingress nodes cannot reach")
         is_pending, certificate = not all(each.current for each in working), None
+        is_down = bool(fatal) or not working
         if route.tls != NO_TLS:
             certificate = self._certificate(route.host)
             problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
+            is_down |= 0 < certificate.expires < self._now_ns // NS_PER_S
             is_awaited = (
                 not certificate.problem and certificate.source != self._routes.served[route.host].wanted
             )
@@ -123,7 +125,7 @@ class Status:
             id=route.id,
             url=f"{scheme}://{route.host}{'' if port == usual else f':{port}'}{route.path}",
             status="unavailable"
-            if fatal or not working
+            if is_down
             else "pending"
             if is_pending
             else "degraded"

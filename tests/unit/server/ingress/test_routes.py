@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.config.settings import ServerSettings
+from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
@@ -23,7 +24,7 @@ from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
 from tests.support.aclkit import WITH_ACLS, ask, token_for
-from tests.support.ingress import certificate
+from tests.support.ingress import certificate, routed
 from tests.support.serverkit import Kit, make_job
 from tests.support.virtual_time import time_ns
 
@@ -235,6 +236,7 @@ async def test_variables_are_read_with_the_rights_of_the_job(kit):
         ((chain, its_key), "cluster", "does not belong"),
         ((wrong, its_key), "cluster", "not valid for"),
         ((chain, key), "nomad/jobs/shop", "within two weeks"),
+        ((chain, its_key), "nomad/jobs/shop", "the previous one stays in use"),
     ):
         await put("nomad/jobs/shop", certificate=pair[0], key=pair[1])
         found = (await kit.route()).certificate
@@ -273,9 +275,15 @@ async def test_orders_wait_for_dns_back_off_and_renew(kit):
     await kit.do(api.INGRESS_ACME, acme=replace(ACME, directory="https://other.test"), accept_terms=True)
     await kit.route()
     assert kit.orders == 8
+    await kit.do(api.ROUTE_RETRY, host=HOST, replace=True)
+    assert (await kit.route()).certificate.source == "acme" and kit.orders == 9
 
 
 async def test_the_web_ui_gets_a_route_only_with_tls(kit):
     with pytest.raises(InvalidInput, match="the servers need"):
         await kit.do(api.INGRESS_UI, route=Route(host=HOST))
     await kit.do(api.INGRESS_UI)
+
+
+def test_an_empty_restriction_causes_a_warning():
+    assert "keeps no client out" in str(parse_job(routed(route="allow = []")).diagnostics)
