@@ -62,8 +62,19 @@ def check(asked: Json) -> Json:
 
 
 def _client(asked: Json, result: Json) -> ClientV2:
+    from acme import messages
     from acme.client import ClientNetwork, ClientV2
     from josepy import b64, jwa, jwk
+
+    class Network(ClientNetwork):
+        def post(self, *args: Any, **kwargs: Any) -> Any:
+            """The library retries a stale nonce only once."""
+            try:
+                return super().post(*args, **kwargs)
+            except messages.Error as error:
+                if error.code != "badNonce":
+                    raise
+            return super().post(*args, **kwargs)
 
     def note_limit(response: Any, **_: Any) -> None:
         if response.status_code in (429, 503):
@@ -76,7 +87,7 @@ def _client(asked: Json, result: Json) -> ClientV2:
             file.write(asked["ca"])
     key = jwk.JWK.load(asked["account_key"].encode())
     result["thumbprint"] = b64.b64encode(key.thumbprint()).decode()
-    network = ClientNetwork(key, alg=jwa.ES256, verify_ssl=roots, user_agent="encamp", timeout=_REQUEST_S)
+    network = Network(key, alg=jwa.ES256, verify_ssl=roots, user_agent="encamp", timeout=_REQUEST_S)
     network.session.hooks["response"].append(note_limit)
     return ClientV2(ClientV2.get_directory(asked["directory"], network), network)
 

@@ -143,5 +143,7 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     problem: str = ""
     #: by route: what has gone wrong in the last minutes.
     errors: dict[str, str] = {}
+    #: the routes among those whose latest requests have all failed.
+    failing: tuple[str, ...] = ()
     #: by route: requests a second; None: not measured yet.
     rates: dict[str, float] | None = None

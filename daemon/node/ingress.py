@@ -148,7 +148,9 @@ class NodeIngress:
                 self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
         self.totals = totals
         rates = {id_: each.total / report.seconds for id_, each in report.requests.items()}
-        self._report = replace(self._report, rates=rates)
+        failing = dict.fromkeys(self._report.failing, True)
+        failing |= {id_: each.errors == each.total for id_, each in report.requests.items()}
+        self._report = replace(self._report, rates=rates, failing=tuple(filter(failing.get, report.errors)))
 
     async def close(self, *, stop_serving: bool) -> None:
         if stop_serving:

@@ -108,6 +108,7 @@ class Status:
             for node in working
         ):
             problems.append("an instance has a loopback address, which the other ingress nodes cannot reach")
+        problems += self._unreachable(backend)
         is_pending, certificate = not all(each.current for each in working), None
         is_down = bool(fatal) or not working
         if route.tls != NO_TLS:
@@ -147,9 +148,28 @@ class Status:
             ),
         )
 
+    def _unreachable(self, backend: Backend) -> list[str]:
+        id_ = backend.claim.route.id
+        names = [
+            name
+            for name, each in self._reports
+            if id_ in each.failing and "dial tcp" in each.errors.get(id_, "")
+        ]
+        text = f"{', '.join(names)} cannot connect to its healthy instances; open the nodes' dynamic ports in the firewall"
+        return [text] if names and backend.upstreams else []
+
     def alerts(self) -> Iterator[Alert]:
         """A job without healthy instances and a lost node have alerts of their own."""
         backends = self._routes.backends
+        if backends and not self._routes.is_new and not any(each.approved for each in self.nodes):
+            yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
+        for id_ in sorted(backends.keys() & {id_ for _, each in self._reports for id_ in each.failing}):
+            for text in self._unreachable(backends[id_]):
+                yield Alert(
+                    id=f"route/{id_}/unreachable",
+                    summary=f"route {id_}: {text}",
+                    namespace=backends[id_].claim.namespace,
+                )
         for node in self.nodes if backends else ():
             if node.approved and node.problem and not node.problem.startswith("it is "):
                 summary = f"ingress node {node.name}: {node.problem}"

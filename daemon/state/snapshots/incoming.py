@@ -83,9 +83,7 @@ class Incoming:
         if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
             _keep_https_root(old, new)
             _keep_what_was_sent(old, new)
-            if (ingress := old.ingress.get("")) is not None:
-                # a node whose approval was revoked must not get the keys again
-                new.ingress.put("", replace(Routes(new).settings, approved=ingress.approved))
+            _keep_ingress(old, new)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new, old.feature_level)
@@ -138,6 +136,15 @@ def _settle_volumes(new: Tables, level: int) -> None:
     if new.feature_level < OPERATIONS_SINCE <= level:
         for each in Volumes(new).earlier_bindings():
             new.bindings.put(new.bindings.key_of(each), each)
+
+
+def _keep_ingress(old: Tables, new: Tables) -> None:
+    """A revoked node must not get the keys again, and the backup's certificates may have expired."""
+    if (ingress := old.ingress.get("")) is not None:
+        new.ingress.put("", replace(Routes(new).settings, approved=ingress.approved))
+    for row in old.certificates.values():
+        if row.secret is not None and row.secret.key_id in new.root_keys:
+            new.certificates.put(row.id, row)
 
 
 def _keep_what_was_sent(old: Tables, new: Tables) -> None:

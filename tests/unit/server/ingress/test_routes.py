@@ -287,3 +287,15 @@ async def test_the_web_ui_gets_a_route_only_with_tls(kit):
 
 def test_an_empty_restriction_causes_a_warning():
     assert "keeps no client out" in str(parse_job(routed(route="allow = []")).diagnostics)
+
+
+async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    await kit.watch(
+        report=IngressReport(failing=(HOST,), errors={HOST: "dial tcp 10.0.0.1:20000: i/o timeout"})
+    )
+    assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/unreachable"]
+    await kit.do(api.INGRESS_APPROVE, id=kit.edge.id, revoke=True)
+    assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == ["cluster/ingress"]
