@@ -30,7 +30,7 @@ from daemon.proxy import control
 log = logging.getLogger("encamp.ingress")
 #: a new route and its certificate arrive within this time, and share a reload.
 _BATCH_S = 0.25
-_RETRY_S = 2.0
+_RETRY_S, _CHECK_S = 2.0, 10.0
 
 
 class Ingress:
@@ -84,7 +84,7 @@ class Ingress:
             self._site, began_s = Site(self._table.settings, self._site.dns_port), monotonic()
             try:
                 async with caddy.running(self._site.settings, "run", BASE, self._log_fd) as process:
-                    if (code := await first(process.wait(), self._follow())) is not None:
+                    if (code := await first(process.wait(), self._follow(process.pid))) is not None:
                         self._fail(f"Caddy has exited with code {code}: {self._log.last_message}")
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
@@ -96,13 +96,17 @@ class Ingress:
             log.warning("%s", problem)
         self._problem = problem
 
-    async def _follow(self) -> None:
+    async def _follow(self, pid: int) -> None:
         """Reload Caddy after each change, until other settings need a new process."""
         while (table := self._table).settings == self._site.settings:
             if table.config_version == self._loaded.config_version:
                 self._problem = ""
-                await self._changed.wait_past(self._changed.value)
-                await asyncio.sleep(_BATCH_S)
+                if await self._changed.wait_past(self._changed.value, _CHECK_S):
+                    await asyncio.sleep(_BATCH_S)
+                # it is not killed, because it may only be overloaded
+                while not await caddy.responds():
+                    self._fail(f"Caddy (pid {pid}) does not respond; if you kill it, it is started again")
+                    await asyncio.sleep(_RETRY_S)
                 continue
             try:
                 await self._reload(table)

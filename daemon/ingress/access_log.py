@@ -54,7 +54,8 @@ class AccessLog:
             except ValueError:
                 line = _Line(msg="" if text.startswith(b"{") else text.decode(errors="replace"))
             if line.request is None:
-                self.last_message = line.msg[:300] or self.last_message
+                if line.msg and line.logger != "admin.api":
+                    self.last_message = line.msg[:300]
             elif id_ := self._route_of(line.request):
                 if line.logger == "http.log.access":
                     self._count(self._counts[id_], line)

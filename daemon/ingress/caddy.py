@@ -17,7 +17,7 @@ from plugins.syscalls import become_listener, die_with_parent
 
 #: relative, because Caddy's user cannot enter the directories above it.
 HOME = Path("caddy")
-_LOAD_S = 60.0
+_LOAD_S, _PING_S = 60.0, 15.0
 _PIPE_BYTES = 1 << 20
 #: the log is read in batches, so that a request does not cost a switch of processes.
 _BATCH_S = 0.05
@@ -94,14 +94,25 @@ async def is_valid(settings: IngressNodeSettings, config: Json) -> bool:
 
 
 async def load(config: Json) -> None:
+    """Raises: OSError."""
+    await _ask("POST /load", json.dumps(config).encode(), _LOAD_S)
+
+
+async def responds() -> bool:
+    with suppress(OSError):
+        await _ask("GET /config/admin", b"", _PING_S)
+        return True
+    return False
+
+
+async def _ask(request: str, body: bytes, deadline_s: float) -> None:
     """Waits for a Caddy that is starting. Raises: OSError."""
-    body = json.dumps(config).encode()
     # without must-revalidate, Caddy would not read a changed file again
     head = (
-        "POST /load HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+        f"{request} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n"
         f"Cache-Control: must-revalidate\r\nContent-Length: {len(body)}\r\n\r\n"
     )
-    async with asyncio.timeout(_LOAD_S):
+    async with asyncio.timeout(deadline_s):
         while True:
             with suppress(FileNotFoundError, ConnectionRefusedError):
                 reader, writer = await asyncio.open_unix_connection(HOME / ADMIN_SOCKET)

@@ -136,6 +136,8 @@ class NodeIngress:
         if not table.is_needed:
             report = Report(version=table.config_version, problem=missing)
         problem = report.problem and (missing or report.problem)
+        if table.is_needed and problem not in ("", self._report.problem):
+            log.warning("%s", problem)
         self._report = replace(self._report, version=report.version, problem=problem, errors=report.errors)
 
     def _count(self, report: Report) -> None:

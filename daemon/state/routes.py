@@ -54,7 +54,8 @@ class Routes:
                 job = self._tables.jobs.get((other.namespace, other.job_id))
                 if other.namespace != claim.namespace:
                     owner = "the web UI" if job is None else "another namespace" if claim.job_id else "a job"
-                    found.append(f"route: the host name {claim.route.host} belongs to {owner}")
+                    hint = ", until a stopped job there is purged" if job is not None and job.stop else ""
+                    found.append(f"route: the host name {claim.route.host} belongs to {owner}{hint}")
                 elif other.route.id == claim.route.id and job is not None and not job.stop:
                     found.append(
                         f"route: job {job.id!r} has the requests for {claim.route.id}; stop it, or use another "

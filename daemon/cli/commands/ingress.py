@@ -151,8 +151,8 @@ def acme(
         )
         return
     # a change of the address must not move a private cluster to a public authority
-    known = AcmeSettings(directory=directory) if directory else session.call(api.INGRESS_STATUS).acme
-    known = known or AcmeSettings(directory=_LETS_ENCRYPT)
+    known = session.call(api.INGRESS_STATUS).acme or AcmeSettings(directory=_LETS_ENCRYPT)
+    known = AcmeSettings(directory=directory) if directory and directory != known.directory else known
     ca = directory_ca.read(1 << 20) if directory_ca else known.ca
     settings = AcmeSettings(
         email=email, directory=known.directory, ca=ca, resolver=resolver, skip_check=skip_check

@@ -241,6 +241,8 @@ def test_protocols_options_and_statistics(machines):
     says(node, "1 with a status from 500", "route", "usage", SHOP)
     assert "encamp_route_errors_total" in node.as_root("operator", "metrics")
     node.as_root("connect", "rotate", "-revoke")
+    caddies(node)[0].suspend()
+    says(node, "does not respond", "alerts")
     for victim in (lambda caddy: caddy, psutil.Process.parent):
         (caddy,) = caddies(node)
         victim(caddy).kill()
