@@ -25,6 +25,8 @@ class JobRequest(Write, frozen=True, kw_only=True):
     is_spelled_out: bool = False
     #: the client does not know the fields that only encamp has, so those of the stored job remain.
     keep_own_fields: bool = False
+    #: the groups that keep their current counts. Not in `newer`: older servers plan and use the job's counts.
+    uncounted: tuple[str, ...] = ()
 
 
 class JobRegisterRequest(JobRequest, frozen=True, kw_only=True):
@@ -232,6 +234,8 @@ class PeriodicForceResponse(Answer, frozen=True, kw_only=True):
 class GroupWhy(Wire, frozen=True, kw_only=True):
     """Why a group does not run as requested. `lines` are plain sentences, the most important first."""
 
+    newer: ClassVar[dict[str, int]] = {"autoscaling": 4}
+
     group: str
     desired: int = 0
     running: int = 0
@@ -244,6 +248,8 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     waits_for: tuple[str, ...] = ()
     #: why it has given up waiting, and will not run.
     abandoned: str = ""
+    #: its metrics, and what holds its count. Only the leader knows.
+    autoscaling: str = ""
 
 
 class JobWhyResponse(Answer, frozen=True, kw_only=True):

@@ -2,10 +2,11 @@
 
 from typing import Literal
 
-from daemon.api.access import InCluster, InNamespace, Servers, Target
-from daemon.api.base import Answer, IdQuery
+from daemon.api.access import InCluster, InNamespace, OwnNode, Servers, Target
+from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.scaling import AllocLoad
 from daemon.model.usage import Bucket
 
 
@@ -182,7 +183,23 @@ class ReadUsageResponse(Answer, frozen=True, kw_only=True):
     problem: str = ""
 
 
+class ReportLoadRequest(Query, frozen=True, kw_only=True):
+    """For autoscaling: the loads of a node's allocations, by id."""
+
+    node_id: str
+    secret_id: str
+    loads: dict[str, AllocLoad] = {}
+
+
+class ReportLoadResponse(Answer, frozen=True, kw_only=True):
+    """When the next report is due."""
+
+    interval_s: float
+
+
 # fmt: off
+NODE_REPORT_LOAD = Operation(
+    "Node.ReportLoad", ReportLoadRequest, ReportLoadResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
 JOB_USAGE = Operation(
     "Job.Usage", JobUsageQuery, UsageResponse, Kind.READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/usage")

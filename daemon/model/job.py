@@ -29,7 +29,7 @@ from daemon.model.policies import (
 )
 from daemon.model.resources import Network, Resources
 from daemon.model.route import PORT_PREFIX, Claim
-from daemon.model.scaling import ScalingPolicy, TaskScaling
+from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Template
 from daemon.model.vault import Vault
@@ -125,6 +125,14 @@ class Action(Wire, frozen=True, kw_only=True):
     args: tuple[str, ...] = ()
 
 
+class PreStop(Wire, frozen=True, kw_only=True):
+    """A command that runs in a task before its stop signal."""
+
+    command: str = ""
+    args: tuple[str, ...] = ()
+    timeout_ns: int = 30_000_000_000
+
+
 class Task(Wire, frozen=True, kw_only=True):
     """One process that a driver runs."""
 
@@ -139,6 +147,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "vault": 3,
         "csi_plugin_config": 3,
         "full_kill_timeout": 4,
+        "pre_stop": 4,
     }
 
     name: str
@@ -173,6 +182,12 @@ class Task(Wire, frozen=True, kw_only=True):
     csi_plugin_config: CSIPluginConfig | None = None
     #: not in Nomad: only a `max_kill_timeout` that the operator has set limits its kill timeout.
     full_kill_timeout: bool = False
+    #: not in Nomad.
+    pre_stop: PreStop | None = None
+
+    @property
+    def pre_stop_ns(self) -> int:
+        return self.pre_stop.timeout_ns if self.pre_stop is not None else 0
 
 
 class JobLink(Wire, frozen=True, kw_only=True):
@@ -240,8 +255,13 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     def stop_limit_ns(self) -> int:
         """How long stopping an allocation may take: all delays and kill timeouts, one after the other, plus 30
         seconds."""
-        tasks = sum(task.kill_timeout_ns + task.shutdown_delay_ns for task in self.tasks)
+        tasks = sum(task.shutdown_delay_ns + task.pre_stop_ns + task.kill_timeout_ns for task in self.tasks)
         return self.shutdown_delay_ns + tasks + 30 * NS_PER_S
+
+    @property
+    def target(self) -> ScalingTarget | None:
+        """What its count is scaled to."""
+        return self.scaling.encamp_target if self.scaling is not None else None
 
     def task(self, name: str) -> Task | None:
         return next((task for task in self.tasks if task.name == name), None)
@@ -410,6 +430,11 @@ class Job(Wire, frozen=True, kw_only=True):
     def dependencies(self, group: TaskGroup) -> tuple[Dependency, ...]:
         """All that one of its groups waits for."""
         return self.depends_on + group.depends_on
+
+    @property
+    def has_targets(self) -> bool:
+        """True when any group is autoscaled."""
+        return any(group.target for group in self.task_groups)
 
     @property
     def has_dependencies(self) -> bool:

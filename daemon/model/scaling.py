@@ -1,21 +1,45 @@
 """Scaling of groups: the limits, and a history of requests with their reasons. Pure."""
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
-from daemon.model.base import Wire
+from daemon.model.base import NS_PER_S, Wire
 
 #: events kept for each group, newest first.
 EVENTS_KEPT = 20
+#: between two measurements for autoscaling, and between two decisions.
+LOAD_INTERVAL_S = 5.0
+
+
+class ScalingTarget(Wire, frozen=True, kw_only=True):
+    """The load that each instance should have: in percent of its reservation, and in requests a second. 0: any."""
+
+    cpu: int = 0
+    memory: int = 0
+    requests: float = 0.0
+    down_after_ns: int = 300 * NS_PER_S
+
+
+class AllocLoad(NamedTuple):
+    """What an allocation uses, in thousandths of its reservation; -1: not measured."""
+
+    cpu: int = -1
+    memory: int = -1
 
 
 class ScalingPolicy(Wire, frozen=True, kw_only=True):
-    """The lowest and the highest count of a group. `enabled` and `policy` are for external autoscalers; encamp ignores
-    them."""
+    """The lowest and the highest count of a group. `policy` is for external autoscalers."""
+
+    newer: ClassVar[dict[str, int]] = {"encamp_target": 4}
 
     min: int = 0
     max: int = 0
     enabled: bool = True
     policy: dict[str, Any] = {}
+    #: not in Nomad, whose JSON uses `Target` for the group's name.
+    encamp_target: ScalingTarget | None = None
+
+    def clamped(self, count: int) -> int:
+        return max(self.min, min(self.max, count))
 
 
 class TaskScaling(Wire, frozen=True, kw_only=True):

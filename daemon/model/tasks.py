@@ -139,6 +139,7 @@ class EventType:
     RUNNING = "Running"
     MAIN_DEAD = "Main Tasks Dead"
     SHUTDOWN_DELAY = "Waiting for shutdown delay"
+    PRE_STOP = "Pre-Stop"
     RECONNECTED = "Reconnected"
     MAX_RUN_DURATION = "Max Run Duration Exceeded"
     ALLOC_UNHEALTHY = "Alloc Unhealthy"

@@ -56,6 +56,7 @@ from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
 from daemon.node.templates.watcher import Watcher
+from daemon.node.usage.load import LoadReporter
 from daemon.node.usage.recorder import UsageRecorder
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
@@ -217,6 +218,7 @@ class NodeAgent:
             ("bridge", self._machine.networks.watch),
             ("usage measurements", self.usage.measure),
             ("usage history", self.usage.write),
+            ("load reports", self._load.run),
         ):
             self._loops.keep(name, loop)
         log.info("node %s (%s) runs %d allocations", self.config.name, self.node_id, len(self.runners))
@@ -231,6 +233,9 @@ class NodeAgent:
             self.runners.values, lambda: self._heartbeat.silent_s, heard=self.ready, machine=self._machine
         )
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
+        self._load = LoadReporter(
+            identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz
+        )
         self._migration = Migration(identity, self._server, self.runners, self._machine)
         self._lookup = Lookup(identity, self._server)
         self._standby = Standby(config, self._lookup, self.runners.values)

@@ -22,6 +22,7 @@ from daemon.server.auth.replication import Replication
 from daemon.server.auth.revocations import Revocations
 from daemon.server.auth.tokens import ExpiredTokens, TokenStore
 from daemon.server.autopilot.controller import AutopilotController
+from daemon.server.autoscaling.controller import Autoscaler
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
@@ -94,6 +95,7 @@ class Leader:
         add(StateBackups(context, repositories, encrypter))
         self.alerts = add(AlertController(context, self.autopilot.health, pool, examine, routes))
         self.routes = add(routes)
+        self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
         add(DrainController(context))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from msgspec.structs import replace
 
 from daemon.model.enums import JobStatus
-from daemon.model.job import Job
+from daemon.model.job import Job, TaskGroup
 
 #: versions kept, including the latest.
 VERSIONS_KEPT = 6
@@ -27,6 +29,19 @@ def as_launched(stored: Job | None, spec: Job) -> Job:
         dispatch_idempotency_token=stored.dispatch_idempotency_token,
         payload=stored.payload,
     )
+
+
+def with_current_counts(spec: Job, stored: Job | None, also: Collection[str] = ()) -> Job:
+    """The spec with the stored counts, within its own limits, of the groups that have a target or are in `also`."""
+    if stored is None or not (also or spec.has_targets):
+        return spec
+
+    def kept(group: TaskGroup) -> TaskGroup:
+        if not (group.target or group.name in also) or (now := stored.group(group.name)) is None:
+            return group
+        return replace(group, count=group.scaling.clamped(now.count) if group.scaling else now.count)
+
+    return replace(spec, task_groups=tuple(map(kept, spec.task_groups)))
 
 
 def trimmed_versions(

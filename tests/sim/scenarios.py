@@ -18,6 +18,7 @@ from daemon.model.resources import Resources
 from daemon.model.volume import DynamicVolume
 from tests.sim.abroad import two_regions
 from tests.sim.alerts import alerts
+from tests.sim.autoscaling import autoscaling
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
 from tests.sim.catalog import catalog
 from tests.sim.csi import csi_volumes
@@ -354,6 +355,7 @@ SCENARIOS = {
         dependencies,
         multiregion,
         alerts,
+        autoscaling,
         quotas,
         csi_volumes,
         moving_volumes,

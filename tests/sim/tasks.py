@@ -19,6 +19,7 @@ from plugins.driver import (
     Fingerprint,
     TaskHandle,
     TaskNotFound,
+    TaskStats,
 )
 from plugins.mock_driver.config import MockConfig, seconds
 from tests.sim.process import CURRENT
@@ -113,6 +114,15 @@ class SimDriver(Driver):
             task.waiters.append(tell)
             await ended
         return task.result
+
+    async def stats(self, task_id):
+        await self._ask(0.02)
+        return TaskStats(timestamp_ns=0, cpu_percent=self._machine.world.cpu_percent(self._known(task_id)))
+
+    async def exec(self, task_id, argv, *, tty, io, env=None):
+        await self._ask(3.0)
+        self._machine.world.saw(f"{argv[0]} has run")
+        return ExitResult(exit_code=self._random.randrange(2))
 
     async def stop(self, task_id, signal, timeout_s):
         await self._ask(0.02)

@@ -33,4 +33,6 @@ def _group(group: GroupWhy) -> Report:
     reasons = list(group.lines)
     if not reasons and group.metric is not None and group.missing:
         reasons = metric_lines(group.metric)
+    if group.autoscaling:
+        reasons.append(f"Autoscaling: {group.autoscaling}.")
     return [Section(title(heading), [f"  {clean(reason)}" for reason in reasons])]

@@ -157,7 +157,9 @@ function groupsCard(page, job, why) {
     !job.Type.startsWith("sys") && !launches(job) && { title: "", class: "number", cell: (group) => scale(page, job, group) },
   ];
   const groups = job.TaskGroups;
-  return card("Groups", table(columns, groups.slice(0, GROUPS_MAX)), groups.length > GROUPS_MAX && muted(`${GROUPS_MAX} of ${number(groups.length)}`));
+  const notes = (why.Groups ?? []).slice(0, GROUPS_MAX).filter((each) => each.Autoscaling)
+    .map((each) => h("p.note.muted", `Autoscaling of ${each.Group}: ${each.Autoscaling}.`));
+  return card("Groups", [notes, table(columns, groups.slice(0, GROUPS_MAX))], groups.length > GROUPS_MAX && muted(`${GROUPS_MAX} of ${number(groups.length)}`));
 }
 
 function launchesCard(jobs) {

@@ -19,6 +19,7 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
 from daemon.jobspec.rules.volumes import VOLUME_NAME
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
@@ -141,6 +142,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
             check_reschedule(group.reschedule_policy, job.type, inner)
     if group.scaling is not None:
         _check_scaling(group, report.below("scaling"))
+        _check_target(job, group, report.below("scaling"))
     if group.migrate is not None:
         check_migrate(group.migrate, job.type, report.below("migrate"))
     if group.disconnect is not None:
@@ -149,7 +151,12 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         inner = report.below("update")
         check_update(group.update, job.type, inner)
         is_sized = bool(group.count) or job.multiregion is None
-        if job.type is JobType.SERVICE and is_sized and group.update.max_parallel > max(group.count, 1):
+        if (
+            job.type is JobType.SERVICE
+            and is_sized
+            and not group.target
+            and group.update.max_parallel > max(group.count, 1)
+        ):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"
             inner.warn("max_parallel", message, "all allocations of the group are updated at once")
 
@@ -166,6 +173,32 @@ def _check_scaling(group: TaskGroup, report: Report) -> None:
     within = limits.min <= group.count <= limits.max
     message = f"the count of {group.count} is outside the scaling limits, {limits.min} to {limits.max}"
     report.need(within or not 0 <= limits.min <= limits.max, "", message)
+
+
+def _check_target(job: Job, group: TaskGroup, report: Report) -> None:
+    limits, target, inner = group.scaling, group.target, report.below("target")
+    assert limits is not None
+    if limits.policy:
+        advice = (
+            "remove it, so that only the target decides"
+            if target
+            else "for built-in autoscaling, use target { cpu = 70 }"
+        )
+        report.warn("policy", "a policy has no effect unless you run an external autoscaler", advice)
+    if target is None:
+        return
+    is_service = job.type is JobType.SERVICE and not (group.once or group.may_complete)
+    inner.need(is_service, "", "only a service group that keeps running can have a scaling target")
+    report.need(limits.min >= 1, "min", "with a target, min must be at least 1", "set min = 1")
+    values = {"cpu": target.cpu, "memory": target.memory, "requests": target.requests}
+    inner.need(any(values.values()), "", "a target needs cpu, memory or requests", "e.g. cpu = 70")
+    for key, value in values.items():
+        inner.need(not value or 0.001 <= value <= 1e6, key, f"{key} must be between 0.001 and 1000000")
+    if target.requests and not group.routed:
+        inner.error(
+            "requests", "requests are counted only for routes", "add a route block to a service of the group"
+        )
+    inner.need(target.down_after_ns >= 15 * NS_PER_S, "down_after", "down_after must be at least 15s")
 
 
 def _check_networks(group: TaskGroup, report: Report) -> None:

@@ -36,6 +36,11 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     report.need(task.kill_timeout_ns >= 0, "kill_timeout", "kill_timeout cannot be negative")
     report.need(task.shutdown_delay_ns >= 0, "shutdown_delay", "shutdown_delay cannot be negative")
     check_signal(task.kill_signal, "kill_signal", report)
+    if (hook := task.pre_stop) is not None:
+        inner = report.below("pre_stop")
+        inner.need(bool(hook.command), "command", "pre_stop needs a command")
+        inner.need(not _has_nul([hook.command, *hook.args]), "", "a command cannot contain a NUL character")
+        inner.need(hook.timeout_ns > 0, "timeout", "timeout must be positive")
     if task.artifacts:
         from daemon.jobspec.rules.artifacts import check_artifacts
 
@@ -82,6 +87,11 @@ def _check_scaling(task: Task, report: Report) -> None:
         )
         inner.need(seen[name] == 1, "", f'scaling "{name}" is given twice')
         inner.need(0 <= policy.min <= (policy.max or policy.min), "min", "min must be between 0 and max")
+        inner.warn(
+            "",
+            "scaling in a task has no effect unless you run an external autoscaler",
+            "`encamp job recommend` proposes sizes",
+        )
 
 
 def _has_nul(value: Any) -> bool:

@@ -35,6 +35,7 @@ from daemon.model.job import (
     JobLink,
     JobUI,
     MountOptions,
+    PreStop,
     Task,
     TaskGroup,
     VolumeMount,
@@ -59,7 +60,7 @@ from daemon.model.policies import (
 )
 from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources, Segment
 from daemon.model.route import Route
-from daemon.model.scaling import ScalingPolicy, TaskScaling
+from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Check, CheckRestart, Service
 from daemon.model.template import ChangeScript, Template, TemplateWait
 from daemon.model.vault import Vault
@@ -181,15 +182,23 @@ DISCONNECT = job_block("disconnect", DisconnectStrategy, IN_PLACE,
         "Which allocation continues when the node returns: `best_score`, `keep_original`, `keep_replacement` or "
         "`longest_running`.", ALLOWED),
 )
+SCALING_TARGET = job_block("target", ScalingTarget, IN_PLACE,
+    "Autoscaling: the load that each instance should have. The key that needs the most instances decides.",
+    Key("cpu", "CPU usage, in percent of the reservation.", ALLOWED, default="none"),
+    Key("memory", "Memory usage, in percent of the reservation.", ALLOWED, default="none"),
+    Key("requests", "Requests a second to the group's routes.", ALLOWED, default="none"),
+    Key("down_after", "How long the load must stay low before the count is reduced.", ALLOWED),
+)
 SCALING = job_block("scaling", ScalingPolicy, IN_PLACE,
-    'In a group, the limits of `encamp job scale`. In a task (`"cpu"` or `"mem"`), it is only stored for external '
-    "autoscalers.",
+    'In a group, the limits of autoscaling and of `encamp job scale`. In a task (`"cpu"` or `"mem"`), it is only '
+    "stored for external autoscalers.",
     Key("min", "The lowest count. A group without a `count` starts with it.", ALLOWED, default="the group's count"),
     Key("max", "The highest count.", ALLOWED, default="required in a group"),
-    Key("enabled", "Stored for external autoscalers; encamp ignores it.", ALLOWED),
+    Key("enabled", "`false` pauses autoscaling.", ALLOWED),
     Child("policy", None, ALLOWED, doc="Settings for an external autoscaler; encamp only stores them."),
+    Child("target", SCALING_TARGET, field="encamp_target", title="Target", own=True),
 )
-TASK_SCALING = replace(SCALING, struct=TaskScaling, label="type")
+TASK_SCALING = replace(SCALING, struct=TaskScaling, label="type", children=SCALING.children[:1])
 RESCHEDULE = job_block("reschedule", ReschedulePolicy, IN_PLACE,
     "How failed allocations are replaced, preferably on another node. System and sysbatch jobs are not rescheduled.",
     Key("attempts", "How many replacements are allowed within `interval`, unless `unlimited` is set.",
@@ -561,6 +570,12 @@ ACTION = job_block("action", Action, IN_PLACE, "A named command that users run i
     Key("args", "Its arguments.", ALLOWED),
     label="name",
 )
+PRE_STOP = job_block("pre_stop", PreStop, IN_PLACE,
+    "A command that runs inside the task after `shutdown_delay` and before `kill_signal`.",
+    Key("command", "The program.", ALLOWED, default="required"),
+    Key("args", "Its arguments.", ALLOWED),
+    Key("timeout", "How long it may run; the node limits it like `kill_timeout`.", ALLOWED),
+)
 LOGS = job_block("logs", LogRotation, IN_PLACE, "How much of the task's output the node keeps.",
     Key("max_files", "How many files are kept of standard output, and of standard error.", ALLOWED),
     Key("max_file_size", "The size of each file in MB.", ALLOWED),
@@ -615,6 +630,7 @@ TASK = job_block("task", Task, DESTRUCTIVE, "One program. Directly inside a job,
     Child("service", SERVICE, update=CONDITIONAL),
     Child("csi_plugin", CSI_PLUGIN, NO_CSI_PLUGINS, field="csi_plugin_config"), Child("artifact", ARTIFACT),
     Child("template", TEMPLATE), Child("secret", SECRET), Child("action", ACTION),
+    Child("pre_stop", PRE_STOP, own=True),
     Child("consul", CONSUL, field="", api="Consul"), Child("vault", VAULT),
     Child("identity", IDENTITY, field="identities", aliases=("Identity",)),
     Child("scaling", TASK_SCALING, field="scaling_policies"),

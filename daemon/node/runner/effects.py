@@ -52,6 +52,10 @@ class Abort(TaskEffect, frozen=True, kw_only=True):
     """Cancel the launch and destroy what it has created. Answer: Aborted, unless the launch was answered already."""
 
 
+class RunPreStop(TaskEffect, frozen=True, kw_only=True):
+    """Run the `pre_stop` command. Answer: PreStopEnded, unless the task's next effect cancels it."""
+
+
 class StopTask(TaskEffect, frozen=True, kw_only=True):
     """Stop the attempt. Answer: Exited."""
 

@@ -97,7 +97,14 @@ class RestartDue(Input, frozen=True, kw_only=True):
 
 
 class ShutdownDelayOver(Input, frozen=True, kw_only=True):
-    """The task's shutdown delay is over."""
+    """The task's shutdown delay is over, or the time for its `pre_stop` command."""
+
+
+class PreStopEnded(Input, frozen=True, kw_only=True):
+    """The `pre_stop` command has ended. `problem`: why it has failed."""
+
+    attempt: int
+    problem: str = ""
 
 
 class Kill(Input, frozen=True, kw_only=True):
@@ -140,6 +147,7 @@ TaskInput = (
     | Destroyed
     | RestartDue
     | ShutdownDelayOver
+    | PreStopEnded
     | Kill
     | TakeDown
     | Fail

@@ -24,7 +24,7 @@ class Phase(StrEnum):
     #: the launch is being cancelled.
     ABORTING = "aborting"
     RUNNING = "running"
-    #: will be stopped after its shutdown delay; still runs.
+    #: will be stopped after its shutdown delay and its `pre_stop` command; still runs.
     DELAYING = "delaying"
     #: the driver stops it, and it will not start again.
     STOPPING = "stopping"
@@ -69,8 +69,10 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     after: After = After.NOTHING
     #: when the next attempt starts (in BACKOFF, and in ENDING before it).
     restart_at_ns: int = 0
-    #: when the shutdown delay ends (in DELAYING).
+    #: when the shutdown delay ends, or the time for `pre_stop` (in DELAYING).
     stop_at_ns: int = 0
+    #: the last attempt whose `pre_stop` command has begun.
+    pre_stop_attempt: int = 0
     #: the task shall end, and never starts again.
     killed: bool = False
     kill_why: str = ""

@@ -50,6 +50,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     #: the job asks for a longer kill timeout than the node allows.
     is_kill_timeout_capped: bool = False
     shutdown_delay_ns: int = 0
+    #: how long its `pre_stop` command may run; 0: it has none.
+    pre_stop_ns: int = 0
 
 
 class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,7 +105,9 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
     role = role_of(task)
     if max_kill_timeout_ns is None:
         is_full = task.full_kill_timeout and not job.restricted
-        max_kill_timeout_ns = task.kill_timeout_ns if is_full else KILL_TIMEOUT_MAX_S * NS_PER_S
+        max_kill_timeout_ns = (
+            max(task.kill_timeout_ns, task.pre_stop_ns) if is_full else KILL_TIMEOUT_MAX_S * NS_PER_S
+        )
     return TaskSpec(
         name=task.name,
         role=role,
@@ -115,6 +119,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,
         shutdown_delay_ns=task.shutdown_delay_ns,
+        pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
     )
 
 

@@ -28,6 +28,7 @@ from daemon.node.runner.effects import (
     Effect,
     Launch,
     Recover,
+    RunPreStop,
     SetTimer,
     StopTask,
     Timer,
@@ -173,6 +174,26 @@ class TaskCore:
         self._event(task_events.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
         return [self._stop_effect()]
 
+    @property
+    def _is_in_pre_stop(self) -> bool:
+        return self.record.phase == Phase.DELAYING and self.record.pre_stop_attempt == self.record.attempt
+
+    def _pre_stop(self, now_ns: int) -> list[Effect]:
+        """Stop after the `pre_stop` command, if there is one."""
+        if not self.spec.pre_stop_ns:
+            return self._begin_stop(now_ns)
+        self._phase(
+            Phase.DELAYING, stop_at_ns=now_ns + self.spec.pre_stop_ns, pre_stop_attempt=self.record.attempt
+        )
+        self._event(task_events.pre_stop(now_ns, self.spec.pre_stop_ns))
+        return self._delay_effects(now_ns)
+
+    def _delay_effects(self, now_ns: int) -> list[Effect]:
+        timer = SetTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY, at_ns=self.record.stop_at_ns)
+        if self._is_in_pre_stop and now_ns < self.record.stop_at_ns:
+            return [timer, RunPreStop(task=self.spec.name, attempt=self.record.attempt)]
+        return [timer]
+
     # transitions
 
     def _admit(self, _input: i.Admit, now_ns: int) -> list[Effect]:
@@ -202,11 +223,11 @@ class TaskCore:
         self._dead(now_ns)
         return []
 
-    def _recovered(self, _input: i.Recovered, _now_ns: int) -> list[Effect]:
+    def _recovered(self, _input: i.Recovered, now_ns: int) -> list[Effect]:
         if self.record.phase in (Phase.STOPPING, Phase.RESTARTING):
             return [self._stop_effect()]
         if self.record.phase == Phase.DELAYING:
-            return [SetTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY, at_ns=self.record.stop_at_ns)]
+            return self._delay_effects(now_ns)
         return []
 
     def _lost(self, input: i.Lost, now_ns: int) -> list[Effect]:
@@ -311,7 +332,17 @@ class TaskCore:
         return self._start(now_ns)
 
     def _delay_over(self, _input: i.ShutdownDelayOver, now_ns: int) -> list[Effect]:
+        if not self._is_in_pre_stop:
+            return self._pre_stop(now_ns)
+        self._event(task_events.pre_stop_failed(now_ns, "it did not end in time"))
         return self._begin_stop(now_ns)
+
+    def _pre_stop_ended(self, input: i.PreStopEnded, now_ns: int) -> list[Effect]:
+        if not self._is_in_pre_stop:
+            return []
+        if input.problem:
+            self._event(task_events.pre_stop_failed(now_ns, input.problem))
+        return [CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY), *self._begin_stop(now_ns)]
 
     def _late_timer(self, _input: i.TaskInput, _now_ns: int) -> list[Effect]:
         return []
@@ -335,8 +366,8 @@ class TaskCore:
                 return [CancelTimer(task=self.spec.name, timer=Timer.RESTART)]
             case Phase.STARTING:
                 return self._abort()
-            case Phase.RUNNING if self.spec.shutdown_delay_ns and not input.no_delay:
-                return self._delay(now_ns)
+            case Phase.RUNNING if not input.no_delay:
+                return self._wind_down(now_ns)
             case Phase.RUNNING:
                 return self._begin_stop(now_ns)
             case Phase.DELAYING if input.no_delay:
@@ -357,13 +388,13 @@ class TaskCore:
 
     def _wind_down(self, now_ns: int) -> list[Effect]:
         """Stop after the delay that the job gives, if it gives one."""
-        return self._delay(now_ns) if self.spec.shutdown_delay_ns else self._begin_stop(now_ns)
+        return self._delay(now_ns) if self.spec.shutdown_delay_ns else self._pre_stop(now_ns)
 
     def _delay(self, now_ns: int) -> list[Effect]:
         stop_at_ns = now_ns + self.spec.shutdown_delay_ns
         self._phase(Phase.DELAYING, stop_at_ns=stop_at_ns)
         self._event(task_events.shutdown_delay(now_ns, self.spec.shutdown_delay_ns))
-        return [SetTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY, at_ns=stop_at_ns)]
+        return self._delay_effects(now_ns)
 
     def _take_down(self, input: i.TakeDown, now_ns: int) -> list[Effect]:
         phase = self.record.phase
@@ -407,6 +438,7 @@ _MOVES: dict[tuple[Phase, type[i.Input]], _Move] = {
     # a timer that fires while it is being cancelled is late, not an error
     **{(phase, i.RestartDue): _T._late_timer for phase in Phase if phase != Phase.BACKOFF},
     **{(phase, i.ShutdownDelayOver): _T._late_timer for phase in Phase if phase != Phase.DELAYING},
+    **{(phase, i.PreStopEnded): _T._pre_stop_ended for phase in Phase},
     **{(phase, i.Kill): _T._kill for phase in Phase},
     **{(phase, i.TakeDown): _T._take_down for phase in Phase},
 }

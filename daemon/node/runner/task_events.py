@@ -214,6 +214,16 @@ def shutdown_delay(now_ns: int, delay_ns: int) -> TaskEvent:
     )
 
 
+def pre_stop(now_ns: int, timeout_ns: int) -> TaskEvent:
+    """The `pre_stop` command begins."""
+    return note(EventType.PRE_STOP, now_ns, f"Running the pre_stop command for up to {duration(timeout_ns)}")
+
+
+def pre_stop_failed(now_ns: int, problem: str) -> TaskEvent:
+    """The task is stopped all the same."""
+    return note(EventType.PRE_STOP, now_ns, f"The pre_stop command failed: {problem}")
+
+
 def sibling_failed(now_ns: int, sibling: str) -> TaskEvent:
     """Another task of the allocation has failed."""
     return TaskEvent(

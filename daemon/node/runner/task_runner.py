@@ -22,11 +22,11 @@ from daemon.aio.scope import Scope
 from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK
-from daemon.node.drivers.remote import RemoteDriver
+from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import last_lines, task_events
-from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, StopTask, TaskEffect
+from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, RunPreStop, StopTask, TaskEffect
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext
 from daemon.node.runner.hooks.chain import HookChain
 from daemon.node.runner.taskconfig import build, task_id
@@ -106,8 +106,11 @@ class TaskRunner:
         return task_id(self.context.placed().alloc.id, self._name, attempt)
 
     async def _work(self) -> None:
+        pre_stop: asyncio.Task[None] | None = None
         while True:
             effect = await self._queue.get()
+            if pre_stop is not None:
+                pre_stop.cancel()
             match effect:
                 case Launch() if effect.attempt == self._aborted:
                     pass  # called off while it was still in the queue
@@ -121,6 +124,8 @@ class TaskRunner:
                         self._post(i.Aborted(attempt=effect.attempt))
                 case Recover():
                     await self._recover(effect)
+                case RunPreStop():
+                    pre_stop = self._scope.spawn(self._pre_stop(effect.attempt), f"{self._name}/pre_stop")
                 case StopTask():
                     await self._stop(effect)
                 case Destroy():
@@ -326,6 +331,22 @@ class TaskRunner:
         self._post(
             i.Lost(attempt=attempt, message=message, rebooted=rebooted, jitter=self._deps.random_.random())
         )
+
+    async def _pre_stop(self, attempt: int) -> None:
+        """The core has the deadline. The output is discarded, because events are not protected as logs are."""
+        problem = ""
+        try:
+            # an update may have removed it since
+            if (hook := self.context.task.pre_stop) is not None:
+                argv = self.expanded((hook.command, *hook.args))
+                ended = await self.driver().exec(self.id_of(attempt), argv, tty=False, io=NoInput())
+                if not ended.successful:
+                    problem = ended.error or (
+                        f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
+                    )
+        except (DriverError, EncampError, OSError) as error:
+            problem = str(error) or type(error).__name__
+        self._post(i.PreStopEnded(attempt=attempt, problem=self.context.redact(problem)))
 
     async def _stop(self, effect: StopTask) -> None:
         timeout_s = effect.timeout_ns / 1e9

@@ -80,9 +80,7 @@ class Run:
         """Record the usage since the last reading. Returns whether a process was OOM-killed meanwhile."""
         last, span_ns = self._last or stats, max(1.0, now_s - self._read_s) * 1e9
         seconds = round(span_ns / 1e9) if self._last else 0
-        # some drivers report only a percentage
-        used_ns = max(0, stats.cpu_total_ns - last.cpu_total_ns)
-        cpu = round(core_mhz * (used_ns / span_ns if stats.cpu_total_ns else stats.cpu_percent / 100))
+        cpu = round(core_mhz * cores_used(last, stats, span_ns))
         throttled = min(1000, round(1000 * max(0, stats.cpu_throttled_ns - last.cpu_throttled_ns) / span_ns))
         memory = stats.memory_rss_bytes >> 10
         peak = max(memory, _spike_kib(last, stats.memory_max_usage_bytes, stats.memory_cache_bytes))
@@ -109,6 +107,12 @@ class Run:
             into.kernel_peak_kib = max(into.kernel_peak_kib, result.memory_peak_bytes >> 10)
             kind = f"{result.exit_code} {result.signal} {result.oom_killed:d}"
             into.curves[kind] = [*self._curve, time, memory, peak]
+
+
+def cores_used(last: TaskStats, stats: TaskStats, span_ns: float) -> float:
+    """Between two readings. Some drivers report only a percentage."""
+    used_ns = max(0, stats.cpu_total_ns - last.cpu_total_ns)
+    return used_ns / span_ns if stats.cpu_total_ns else stats.cpu_percent / 100
 
 
 def _spike_kib(last: TaskStats, mark_bytes: int, cache_bytes: int) -> int:

@@ -34,6 +34,7 @@ from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.ingress.status import route_warnings
 from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
+from daemon.server.leader import Leader
 from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter
@@ -45,7 +46,7 @@ from daemon.server.why.proxies import with_proxies
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
-from daemon.state.job_versions import same_spec
+from daemon.state.job_versions import same_spec, with_current_counts
 
 SOURCE_BYTES_MAX = 1_000_000
 _COMMIT_MAX = 80
@@ -65,7 +66,9 @@ class JobEndpoints:
         vaults: Mapping[str, VaultSettings],
         regions: Callable[[], RegionRouter],
         to_node: NodeRouter,
+        leader: Callable[[], Leader],
     ) -> None:
+        self._leader = leader
         self._to_node = to_node
         self._vaults = vaults
         self._context = context
@@ -119,7 +122,11 @@ class JobEndpoints:
         require_volumes(job, call)
         source = request.submission
         notes_counts = self._context.state.feature_level >= JobSource.newer["written_counts"]
-        if request.preserve_counts and source is not None and notes_counts:
+        if (
+            (request.preserve_counts or request.uncounted or job.has_targets)
+            and source is not None
+            and notes_counts
+        ):
             source = source.recounted(self._regional(request), job)
         warnings = self._warnings(job)
         if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
@@ -179,6 +186,7 @@ class JobEndpoints:
         if isinstance(request, api.JobRegisterRequest):
             job = _with_resources(job, before) if request.preserve_resources else job
             job = _with_counts(job, before) if request.preserve_counts else job
+        job = with_current_counts(job, before, set(request.uncounted))
         self._check(job, before, call)
         return job
 
@@ -190,7 +198,8 @@ class JobEndpoints:
             problems.append(
                 f"region: this cluster is {self._context.region!r}, the job specifies {job.region!r}"
             )
-        if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
+        most = (each.scaling.max if each.scaling and each.target else each.count for each in job.task_groups)
+        if sum(most) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
         is_stored = before is not None and before.restricted is None and same_spec(before, job)
         if self._context.job_max_priority < job.priority <= PRIORITY_MAX and not (
@@ -365,6 +374,10 @@ class JobEndpoints:
         """Say in plain words why the job does not run as it should."""
         quotes = call.rights.has("read-logs", call.target.namespace)
         answer = why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
+        if call.target.has_targets and self._context.is_leader():
+            status = self._leader().autoscaler.status
+            groups = (replace(each, autoscaling=status(call.target, each.group)) for each in answer.groups)
+            answer = replace(answer, groups=tuple(groups))
         return await with_proxies(answer, self._context.state, call.target, self._to_node)
 
 

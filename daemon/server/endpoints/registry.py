@@ -89,7 +89,13 @@ def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
     context, leader = parts.context, parts.leader
     jobs = JobEndpoints(
-        context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions, parts.to_node
+        context,
+        DryRunner(context, leader),
+        parts.acl,
+        parts.config.vaults,
+        parts.regions,
+        parts.to_node,
+        leader,
     )
     own: list[object] = [
         AlertEndpoints(context, leader, parts.tokens),

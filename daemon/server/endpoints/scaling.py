@@ -13,6 +13,7 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.node_secret import authenticate
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
@@ -26,7 +27,7 @@ EVENT_BYTES_MAX = 64 * 1024
 
 
 class ScalingEndpoints(Endpoints):
-    """Handlers of Job.Scale and Job.ScaleStatus."""
+    """Handlers of Job.Scale, Job.ScaleStatus and Node.ReportLoad."""
 
     @handles(api.JOB_SCALE)
     async def scale(self, request: api.JobScaleRequest, call: Call) -> api.JobScaleResponse:
@@ -74,6 +75,14 @@ class ScalingEndpoints(Endpoints):
             eval_create_index=changes.index if result.eval_id else 0,
             job_modify_index=result.job_modify_index,
             version=result.version,
+        )
+
+    @handles(api.NODE_REPORT_LOAD)
+    async def report_load(self, request: api.ReportLoadRequest, call: Call) -> api.ReportLoadResponse:
+        """Raises: NotFound, PermissionDenied."""
+        authenticate(self._context.state, request.node_id, request.secret_id)
+        return api.ReportLoadResponse(
+            interval_s=self._leader().autoscaler.heard(request.node_id, request.loads)
         )
 
     @handles(api.JOB_SCALE_STATUS)

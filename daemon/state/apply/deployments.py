@@ -23,7 +23,7 @@ from daemon.state.apply.tags import set_stable
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
 from daemon.state.commands.deployments import DeploymentWait
-from daemon.state.job_versions import newest_stable, repeated, same_spec
+from daemon.state.job_versions import newest_stable, repeated, same_spec, with_current_counts
 from daemon.state.routes import Routes
 
 NEWER = "superseded by a newer version of the job"
@@ -246,12 +246,14 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
     stable = newest_stable(draft.tables.old_versions.get(key) or ())
     if stable is None:
         return f"{words}; there is no stable version to revert to", -1
+    written, stable = stable, with_current_counts(stable, job)
     if same_spec(stable, job):
         return (
             f"{words}; the newest stable version ({stable.version}) has the same specification as this one",
             -1,
         )
     source = (draft.tables.sources.get(key) or {}).get(stable.version)
+    source = source.recounted(written, stable) if source and stable.has_targets else source
     add_version(draft, job, repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns), source)
     return words + reverted_to(stable.version), stable.version
 

@@ -16,7 +16,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
-from daemon.state.job_versions import as_launched, same_spec
+from daemon.state.job_versions import as_launched, same_spec, with_current_counts
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 
@@ -33,7 +33,8 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         return
     if command.job.multiregion is None:
         _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
-    spec = as_launched(stored, command.job)
+    # the autoscaler may have changed a count since the handler read it
+    spec = with_current_counts(as_launched(stored, command.job), stored)
     changed = stored is None or not same_spec(stored, spec)
     if stored is not None and not changed:
         job = stored
@@ -41,7 +42,9 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         if latest is not None and latest.job_version == job.version and is_to_retry(latest):
             draft.put_deployment(replace(latest, retried=True))
     else:
-        job = add_version(draft, stored, spec, command.source, command.next_launch_ns)
+        source = command.source
+        source = source.recounted(command.job, spec) if source and spec.has_targets else source
+        job = add_version(draft, stored, spec, source, command.next_launch_ns)
     if any(group.may_complete for group in job.task_groups):
         for alloc in list(draft.tables.allocs.by_job(job.key)):
             if (after := resubmitted(job, alloc)) is not alloc:

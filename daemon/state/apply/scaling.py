@@ -3,13 +3,16 @@
 Theory: a new count makes a new version of the job, so that it can be reverted and rolls out like any other change. A
 call without a count only stores an event. A group cannot be scaled during a deployment, because the deployment depends
 on its total numbers.
+
+Autoscaling makes no version: a few decisions would push every release out of the history, and the deployment of each
+would block the next.
 """
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.enums import JobType
+from daemon.model.enums import EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
@@ -40,11 +43,12 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             replace(each, count=command.count) if each.name == group.name else each
             for each in job.task_groups
         )
-        before, scaled = (
-            job,
-            replace(job, task_groups=groups, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by),
-        )
-        job = add_version(draft, before, scaled, None, command.next_launch_ns)
+        before, job = job, replace(job, task_groups=groups, modify_index=draft.index)
+        if command.is_automatic:
+            draft.put_job(job)
+        else:
+            scaled = replace(job, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by)
+            job = add_version(draft, before, scaled, None, command.next_launch_ns)
         carry_source(draft, before, job)
     if evaluation is not None:
         draft.put_eval(replace(evaluation, job_modify_index=job.job_modify_index))
@@ -87,11 +91,19 @@ def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Enc
     elif deployment is not None:
         why = f"deployment {deployment.id} is in progress; wait until it has finished, or use `encamp deployment fail`"
         details = {"reason": "scaled_in_deployment"}
+    elif command.is_automatic and count < group.count and _is_being_evaluated(draft, job):
+        # its plan could begin a deployment that waits for more allocations than there will be
+        why = "an evaluation is in progress"
     return (
         InvalidInput(f"{where} was not scaled: {why}", job_id=job.id, group=group.name, **details)
         if why
         else None
     )
+
+
+def _is_being_evaluated(draft: Draft, job: Job) -> bool:
+    evals = draft.tables.evals_of_job(job.key)
+    return any(each.status == EvalStatus.PENDING and each.wait_until_ns <= draft.time_ns for each in evals)
 
 
 def _note(draft: Draft, job: Job, group: TaskGroup, command: JobScale, eval_id: str) -> None:

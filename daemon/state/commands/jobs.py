@@ -76,6 +76,7 @@ class JobScale(Command, frozen=True, kw_only=True):
         "submitted_by": SUBMITTER_SINCE,
         "data": 3,
         "enforce_index": 3,
+        "is_automatic": 4,
     }
 
     namespace: str
@@ -89,6 +90,8 @@ class JobScale(Command, frozen=True, kw_only=True):
     data: dict[str, Any] = {}
     #: unless it is 0, the job must have this job_modify_index.
     enforce_index: int = 0
+    #: a decision of the autoscaler, which makes no new version.
+    is_automatic: bool = False
     evaluation: Evaluation | None = None
     next_launch_ns: int = 0
 

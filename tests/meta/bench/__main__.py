@@ -27,6 +27,7 @@ WORKLOADS = (
     "mesh",
     "ingress",
     "apply",
+    "autoscaling",
     "volumes",
     "templates",
     "list",

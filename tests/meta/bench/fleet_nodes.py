@@ -21,6 +21,7 @@ import sys
 import time
 import traceback
 from collections.abc import Collection
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
@@ -31,11 +32,14 @@ from daemon.agent.keys import AgentKeys, enroller
 from daemon.agent.run import allow_files
 from daemon.aio.scope import Scope
 from daemon.api.nodes import NodeHeartbeatResponse
+from daemon.api.usage import NODE_REPORT_LOAD, ReportLoadRequest
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.enums import ClientStatus
+from daemon.model.errors import EncampError
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.resources import AllocatedResources
+from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.model.service import Health, ServiceInstance
 from daemon.node.heartbeat import Heartbeat
 from daemon.node.identity import Identity
@@ -120,7 +124,7 @@ class FleetNode:
         )
         #: the latest state of each allocation, with its services, as this node has reported it.
         self._allocs: dict[str, tuple[Allocation, Services]] = {}
-        self.ready = asyncio.Event()
+        self.ready, self._has_targets = asyncio.Event(), asyncio.Event()
         self._presence = Heartbeat(
             self._client, lambda: self._node, on_answer=self._answered, ready=self.ready
         )
@@ -142,6 +146,18 @@ class FleetNode:
             scope.spawn(self._reporter.run(), "reports")
             await self.ready.wait()
         scope.spawn(self._watch.run(), "watch")
+        scope.spawn(self._report_load(), "load")
+
+    async def _report_load(self) -> None:
+        """Every allocation uses half of its reservation."""
+        await self._has_targets.wait()
+        interval_s = LOAD_INTERVAL_S
+        while True:
+            loads = dict.fromkeys(self._allocs, AllocLoad(500, 500))
+            request = ReportLoadRequest(node_id=self._node.id, secret_id=self._node.secret_id, loads=loads)
+            with suppress(EncampError):
+                interval_s = (await self._client.call(NODE_REPORT_LOAD, request)).interval_s
+            await asyncio.sleep(interval_s)
 
     def use(self, addresses: list[Address]) -> None:
         """Learn of other servers, and wait for the next connection."""
@@ -156,6 +172,8 @@ class FleetNode:
                 self._reporter.put(*state)
 
     async def _arrived(self, alloc: Allocation, job: Job | None) -> None:
+        if job is not None and job.has_targets:
+            self._has_targets.set()
         if alloc.client_terminal:
             return
         status = ClientStatus.COMPLETE if alloc.server_terminal else ClientStatus.RUNNING

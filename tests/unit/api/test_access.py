@@ -79,6 +79,7 @@ Ingress.SetAcme                     cluster:manage               operator
 Ingress.SetUI                       cluster:manage               operator
 Ingress.Status                      operator:read                operator reader
 Node.WatchIngress                   -                            node
+Node.ReportLoad                     -                            node
 Notifier.Compare                    cluster:manage               operator
 Notifier.Delete                     cluster:manage               operator
 Notifier.Test                       cluster:manage               operator

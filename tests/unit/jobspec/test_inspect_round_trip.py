@@ -58,7 +58,7 @@ def generate(kind, numbers, default=None):
             return next(each for each in kind.cls if each != default)
         case inspect.BoolType():
             return default is not True
-        case inspect.IntType():
+        case inspect.IntType() | inspect.FloatType():
             return next(numbers)
     return f"text{next(numbers)}"
 

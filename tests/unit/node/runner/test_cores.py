@@ -20,6 +20,7 @@ from daemon.node.runner.effects import (
     Launch,
     Prepare,
     Recover,
+    RunPreStop,
     SetTimer,
     StopTask,
     TearDown,
@@ -647,3 +648,37 @@ def test_an_update_in_place_moves_the_limit_of_the_run(old_s, new_s):
     effects = run.core.update(msgspec.structs.replace(run.core.spec, max_run_ns=new_s * SECOND), 110 * SECOND)
     moved = SetTimer(timer=Timer.MAX_RUN, at_ns=(100 + new_s) * SECOND)
     assert effects == [moved if new_s else CancelTimer(timer=Timer.MAX_RUN)]
+
+
+def in_pre_stop(request):
+    run = Script(TaskSpec(name="web", shutdown_delay_ns=SECOND, pre_stop_ns=9 * SECOND))
+    run.begin(), run.launched("web")
+    assert kinds(run.step(request)) == [SetTimer]
+    timer, command = run.task("web", i.ShutdownDelayOver())
+    assert (timer.at_ns, command) == (109 * SECOND, RunPreStop(task="web", attempt=1))
+    return run
+
+
+@pytest.mark.parametrize("request_", [i.Stop(reason=""), i.RestartTasks(reason=""), i.CheckFailed(reason="")])
+@pytest.mark.parametrize(
+    ("end", "events"),
+    [
+        (i.PreStopEnded(attempt=1), 1),
+        (i.PreStopEnded(attempt=1, problem="exit code 1"), 2),
+        (i.ShutdownDelayOver(), 2),
+    ],
+)
+def test_the_signal_follows_pre_stop_however_that_ends(request_, end, events):
+    run = in_pre_stop(request_)
+    assert (
+        kinds(run.task("web", end))[-1] is StopTask and run.events("web").count(EventType.PRE_STOP) == events
+    )
+    assert run.task("web", i.PreStopEnded(attempt=1)) == []
+
+
+def test_pre_stop_keeps_its_deadline_across_agents_and_yields_to_a_forced_stop():
+    run = in_pre_stop(i.Stop(reason=""))
+    assert kinds(run.task("web", i.Recovered(attempt=1))) == [SetTimer, RunPreStop]
+    run.now_s = 110
+    assert [each.at_ns for each in run.task("web", i.Recovered(attempt=1))] == [109 * SECOND]
+    assert kinds(run.step(i.Stop(reason="", force=True))) == [CancelTimer, StopTask]

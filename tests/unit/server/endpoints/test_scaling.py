@@ -8,8 +8,9 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment
-from daemon.model.enums import JobType
+from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.evaluation import Evaluation
 from daemon.model.scaling import EVENTS_KEPT, ScalingPolicy
 from daemon.state import commands as c
 from daemon.state.state import State
@@ -119,3 +120,15 @@ async def test_registering_with_preserved_counts_keeps_what_was_scaled(kit: Kit)
     await kit.run(job)
     again = kit.server.context.state.job("default", "work")
     assert again is not None and again.task_groups[0].count == 1
+
+
+def test_the_autoscaler_does_not_lower_a_count_that_is_being_planned() -> None:
+    world = World()
+    world.job("web", count=2)
+    scaled(
+        world,
+        4,
+        evaluation=Evaluation(id=uid(1, 7), job_id="web", type="service", triggered_by=Trigger.JOB_SCALING),
+    )
+    assert "evaluation is in progress" in scaled(world, 3, is_automatic=True).message
+    assert scaled(world, 5, is_automatic=True).version == 1

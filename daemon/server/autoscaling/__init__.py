@@ -1,0 +1,1 @@
+"""Scales groups to their targets."""

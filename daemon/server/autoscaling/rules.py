@@ -1,0 +1,180 @@
+"""Decides the count of a group that has a scaling target. Pure.
+
+Theory: the load of all instances together, divided by the target, is the number of instances that are needed. What is
+not measured adds nothing to it, so incomplete data can prove that the count is too low, but never that it is too high.
+The count falls only to the highest recommendation within `down_after`. Incomplete data recommends the current count,
+and so does a new leader.
+
+Source: the algorithm of Kubernetes' HorizontalPodAutoscaler.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus, EvalStatus
+from daemon.model.job import Job, TaskGroup
+from daemon.model.scaling import AllocLoad, ScalingTarget
+from daemon.server.why.reasons import current_deployment
+from daemon.state.state import State
+
+TOLERANCE = 0.1
+
+
+class Metric(NamedTuple):
+    """`total`: the sum over `instances`, in the unit of `target`."""
+
+    name: str
+    target: float
+    total: float
+    instances: int
+
+    @property
+    def average(self) -> float:
+        return round(self.total / self.instances, 1)
+
+    def __str__(self) -> str:
+        unit = "/s" if self.name == "requests" else "%"
+        return f"{self.name} {self.average:g}{unit} per instance (target {self.target:g}{unit})"
+
+
+class Facts(NamedTuple):
+    """What is known about a group. Each text is a reason, or empty."""
+
+    metrics: Sequence[Metric] = ()
+    incomplete: str = ""
+    cannot_grow: str = ""
+    cannot_change: str = ""
+
+
+class Decision(Struct, frozen=True):
+    """`needed`: what the metrics alone ask for. `held`: why `count` is not that."""
+
+    count: int
+    needed: int
+    metrics: Sequence[Metric]
+    held: str = ""
+
+    def __str__(self) -> str:
+        parts = [", ".join(map(str, self.metrics))] if self.metrics else []
+        if self.metrics and self.needed != self.count:
+            parts[0] += f" calls for a count of {self.needed}"
+        if self.held:
+            parts.append(f"the count is held at {self.count}, because {self.held}")
+        return "; ".join(parts)
+
+
+class Scaler:
+    """The recent recommendations for one group in one version of its job."""
+
+    def __init__(self) -> None:
+        #: (time, count), with falling counts: one that a later one has reached can never be the highest again.
+        self._recent: deque[tuple[float, int]] = deque()
+
+    def decide(self, group: TaskGroup, facts: Facts, now_s: float) -> Decision:
+        count, limits, target = group.count, group.scaling, group.target
+        assert limits is not None and target is not None
+        load = round(max((each.total / each.target for each in facts.metrics), default=count), 6)
+        needed = count if abs(load - count) <= TOLERANCE * count else math.ceil(load)
+        wanted, held = limits.clamped(needed), ""
+        if wanted != needed:
+            held = f"that is its {'max' if needed > wanted else 'min'}"
+        if reason := facts.cannot_change or (facts.cannot_grow if wanted > count else ""):
+            wanted, held = count, reason
+        elif facts.incomplete and needed <= count:
+            wanted, held = count, facts.incomplete
+        recent, window_s = self._recent, target.down_after_ns / NS_PER_S
+        # nothing is known about the time before the first decision, or about a pause of the leader
+        latest = wanted if recent and now_s - recent[-1][0] < window_s else max(wanted, count)
+        while recent and recent[-1][1] <= latest:
+            recent.pop()
+        recent.append((now_s, latest))
+        while now_s - recent[0][0] >= window_s:
+            recent.popleft()
+        if wanted < (highest := min(count, recent[0][1])):
+            left_s = math.ceil(recent[0][0] + window_s - now_s)
+            wanted, held = highest, f"the load must stay low for another {left_s}s (down_after)"
+        return Decision(wanted, needed, facts.metrics, held)
+
+
+class Traffic(NamedTuple):
+    """Requests a second by route, and why some may be missing."""
+
+    rates: dict[str, float]
+    incomplete: str
+
+
+def facts_of(
+    state: State,
+    job: Job,
+    group: TaskGroup,
+    allocs: Sequence[tuple[Allocation, AllocLoad | None]],
+    traffic: Traffic,
+) -> Facts:
+    """`allocs`: all of the group, each with the load that its node has reported recently."""
+    target = group.target
+    assert target is not None
+    live = [load for alloc, load in allocs if not alloc.terminal]
+    loads = [each for each in live if each is not None]
+    metrics = _usage(target, loads)
+    blocked = _blocked(state, job, group) if len(live) < group.count else ""
+    # an instance that was never placed has no load, but that of a lost or failed one is unknown
+    expected = (
+        len(live) + _vacated(group, [each for each, _ in allocs]) if blocked else max(group.count, len(live))
+    )
+    missing = expected - min([len(loads), *(each.instances for each in metrics)])
+    incomplete = (
+        f"{missing} of {expected} instances are starting or have no recent metrics" if missing else ""
+    )
+    if target.requests:
+        routes = sorted({route.id for _, service, _ in group.routed for route in service.routes})
+        total = sum(traffic.rates.get(each, 0.0) for each in routes)
+        if total or not traffic.incomplete:
+            metrics.append(Metric("requests", target.requests, total, len(live) or group.count))
+        incomplete = incomplete or traffic.incomplete
+    metrics = [each for each in metrics if each.instances]
+    return Facts(metrics, incomplete or ("" if metrics else blocked), blocked, _frozen(state, job, group))
+
+
+def _usage(target: ScalingTarget, loads: Sequence[AllocLoad]) -> list[Metric]:
+    metrics = []
+    for name, percent in (("cpu", target.cpu), ("memory", target.memory)):
+        if percent:
+            known = [value for each in loads if (value := getattr(each, name)) >= 0]
+            metrics.append(Metric(name, percent, sum(known) / 10, len(known)))
+    return metrics
+
+
+def _vacated(group: TaskGroup, allocs: Sequence[Allocation]) -> int:
+    gone = {
+        each.index
+        for each in allocs
+        if each.client_status in (ClientStatus.LOST, ClientStatus.FAILED) and not each.next_allocation
+    }
+    return sum(index < group.count for index in gone - {each.index for each in allocs if not each.terminal})
+
+
+def _blocked(state: State, job: Job, group: TaskGroup) -> str:
+    for each in state.evals_by_job(*job.key):
+        if each.status == EvalStatus.BLOCKED and (failed := each.failed_tg_allocs.get(group.name)):
+            return (
+                "the namespace's quota is exhausted"
+                if failed.quota_exhausted
+                else "no node has room for another instance"
+            )
+    return ""
+
+
+def _frozen(state: State, job: Job, group: TaskGroup) -> str:
+    if group.scaling is not None and not group.scaling.enabled:
+        return "its scaling block has enabled = false"
+    if (deployment := current_deployment(state, job)) is not None:
+        return f"deployment {deployment.id[:8]} {'is in progress' if deployment.active else 'has failed'}"
+    return "reject_job_registration is set" if state.scheduler_config.reject_job_registration else ""
