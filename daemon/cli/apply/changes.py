@@ -182,10 +182,11 @@ class Run:
             lines += [f"  {key} is no longer declared; -prune removes it" for key in self.left_over.removable]
         return [*map(clean, lines), *([""] if lines else []), summary]
 
-    def apply(self, changes: Sequence[Change]) -> str:
+    def apply(self, changes: Sequence[Change], mark: str = "") -> str:
         """Write what the plan says that was just made under the record's lock. Raises: EncampError.
 
         Returns the mark by which `finish` knows that no other run has come between; "" if nothing is to be removed.
+        `mark`: that of a run of the same folder, whose removals remain due.
         """
         record, actions = self.record, {key: difference.action for key, difference in changes}
         for job in self.jobs:
@@ -203,7 +204,7 @@ class Run:
         record.entries = (
             dict.fromkeys(self._keys, Entry()) | record.entries | dict.fromkeys(created, Entry(0))
         )
-        mark = record.notes["pruning"] = uuid.uuid4().hex[:8] if REMOVE in actions.values() else ""
+        mark = record.notes["pruning"] = uuid.uuid4().hex[:8] if REMOVE in actions.values() else mark
         record.save()
         if self.prune is Prune.FIRST:
             self.left_over.remove([key for key in actions if key.kind == "job"])

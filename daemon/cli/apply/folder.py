@@ -233,7 +233,10 @@ class Folder:
         )
         job = replace(job, region=regions[0] or self.settings.region or job.region)
         first, *others = (self._key("job", namespace, job.id, each) for each in regions)
-        return DeclaredJob(first, job, result.source, tuple(others))
+        groups = result.fields.blocks.get("group", ()) if result.fields else ()
+        counted = {each.label for each in groups if "count" in each.values}
+        uncounted = tuple(each.name for each in job.task_groups if each.name not in counted)
+        return DeclaredJob(first, job, result.source, tuple(others), uncounted)
 
     def _key(self, kind: str, namespace: str, name: str, region: str = "") -> Key:
         return Key(kind, region or self.region, namespace or self._namespace, name).seen_from(self.home)
@@ -279,7 +282,8 @@ class Folder:
             unset = (each for each in result.warnings if each.summary.endswith(IS_UNSET))
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
-        declared.is_project = True
+        # to Compose, a service without `replicas` has one
+        declared.is_project, declared.uncounted = True, ()
         if self.root:
             # a commit must not run its Dockerfile on the watcher's machine
             self._check(

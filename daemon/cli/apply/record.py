@@ -79,6 +79,7 @@ class Record:
         self._renewed_s = 0.0
         self.entries: dict[Key, Entry] = {}
         #: for people: `source`, `commit` and `error`. `pruning`: the mark of the run that has yet to remove something.
+        #: `reverted`: the jobs that `-heal` leaves alone until the next commit, one on each line.
         self.notes: dict[str, str] = {}
         self._read()
 

@@ -305,6 +305,8 @@ class DeclaredJob(Resource):
     source: JobSource
     #: the keys of a multiregion job in the regions after the first.
     elsewhere: tuple[Key, ...] = ()
+    #: the groups for which the file gives no count.
+    uncounted: tuple[str, ...] = ()
     #: when it was compared: the index of the job in the cluster, and the keys for which there was no job.
     modify_index: int = 0
     absent: tuple[Key, ...] = ()
@@ -364,7 +366,7 @@ class DeclaredJob(Resource):
             if self.job.multiregion is not None:
                 # a request without a region goes to that of its job, which is the first
                 wish["region"] = self.job.multiregion.names[self.keys.index(key)]
-            answer = session.call(jobs.JOB_PLAN, timeout_s=_JOB_S, **wish)
+            answer = session.call(jobs.JOB_PLAN, uncounted=self.uncounted, timeout_s=_JOB_S, **wish)
             self.modify_index = answer.job_modify_index
             if not answer.job_modify_index:
                 self.absent += (key,)
@@ -386,7 +388,12 @@ class DeclaredJob(Resource):
         is_local = self.job.multiregion is None
         wish = {"enforce_index": is_local, "job_modify_index": self.modify_index, **self.key.at(session)}
         answer = session.call(
-            jobs.JOB_REGISTER, job=self.job, submission=self.source, timeout_s=_JOB_S, **wish
+            jobs.JOB_REGISTER,
+            job=self.job,
+            submission=self.source,
+            uncounted=self.uncounted,
+            timeout_s=_JOB_S,
+            **wish,
         )
         self.is_written, self.eval_id = True, answer.eval_id
         for warning in answer.warnings:

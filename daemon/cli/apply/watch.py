@@ -18,6 +18,7 @@ from daemon.cli import connect
 from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.heal import correct_drift
 from daemon.cli.apply.record import SUBMITTED, Entry, Record
 from daemon.cli.apply.resources import Key, Resource
 from daemon.cli.apply.sets import ApplySet, last_part
@@ -45,6 +46,7 @@ class Watch:
     of: ApplySet
     prune: Prune
     skipped: tuple[str, ...]
+    heals: bool = False
     #: the last commit that needs no further attempt, and the last error that was reported.
     _done: str = ""
     _error: str = ""
@@ -53,6 +55,9 @@ class Watch:
     #: the modify indexes that its plan found for the objects to remove.
     _planned: dict[Key, int] = field(default_factory=dict)
     _warning: str = ""
+    #: the folder of the newest commit, if that is applied; and what the last poll could not heal.
+    _applied: tuple[Folder, list[Resource]] | None = None
+    _unhealed: list[str] = field(default_factory=list)
 
     def run(self, interval_s: float) -> NoReturn:
         """Until the process is ended."""
@@ -69,6 +74,8 @@ class Watch:
             commit = git.check_out(checkout, self.url, self.branch)
             if commit != self._done:
                 self._apply(checkout, commit)
+            elif self.heals and self._applied is not None:
+                self._heal(*self._applied)
             if self._open is not None:
                 with connect.session(self.settings, self.console, is_typed=False) as session:
                     self._finish(session, *self._open)
@@ -76,14 +83,14 @@ class Watch:
         except Exception as error:
             said = error.message if isinstance(error, EncampError) else f"{type(error).__name__}: {error}"
             said = said.replace(f"{checkout}/", "")
-            if self._open is not None and commit:
+            if self._applied is not None and commit:
                 # an error in the record would have the commit applied again after a restart
                 self._warn_once(f"commit {commit[:12]} is applied, but not finished: {said}")
             else:
                 self._report(f"commit {commit[:12]} was not applied: {said}" if commit else said)
 
     def _apply(self, checkout: Path, commit: str) -> None:
-        self._open, self._planned = None, {}
+        self._open, self._applied, self._planned = None, None, {}
         with connect.session(self.settings, self.console, is_typed=False) as session:
             record, origin = Record(session, self.of.name), self.of.source.removesuffix(f" {self.path}")
             folder = Folder(
@@ -106,10 +113,22 @@ class Watch:
                     changes, self._planned = run.plan(), run.left_over.planned
                     self.console.progress([f"Commit {commit[:12]}:", *run.lines(changes)])
                     run.apply(changes)
-                    record.notes |= {"commit": commit, "error": ""}
+                    record.notes |= {"commit": commit, "error": "", "reverted": ""}
                     record.save()
-        self._done, self._error, self._open = commit, "", (folder, declared)
+        self._done, self._error = commit, ""
+        self._open = self._applied = folder, declared
         self.console.progress([f"Commit {commit[:12]} is applied."])
+
+    def _heal(self, folder: Folder, declared: list[Resource]) -> None:
+        try:
+            with connect.session(self.settings, self.console, is_typed=False) as session:
+                left = correct_drift(Run(session, Record(session, self.of.name), folder, declared))
+        except EncampError as error:
+            left = [error.message]
+        for each in left:
+            if each not in self._unhealed:
+                self.console.warn(clean(f"not healed: {each}"))
+        self._unhealed = left
 
     def _finish(self, session: Session, folder: Folder, declared: list[Resource]) -> None:
         record = Record(session, self.of.name)

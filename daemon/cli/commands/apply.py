@@ -64,6 +64,9 @@ DRIFT = 2
 )
 @option("-watch", is_flag=True, help="Follow a git repository, and apply each new commit without asking.")
 @option(
+    "-heal", is_flag=True, help="With -watch: also undo changes between commits, except automatic reverts."
+)
+@option(
     "-branch", default="", metavar="NAME", help="With -watch: the branch. Default: that of the repository."
 )
 @option(
@@ -96,6 +99,7 @@ def apply(
     detach: bool,
     timeout_s: float,
     watch: bool,
+    heal: bool,
     branch: str,
     path: str,
     interval_s: float,
@@ -111,8 +115,8 @@ def apply(
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    if check if watch else (branch or path):
-        raise InvalidInput("-check cannot be used with -watch, and -branch and -path need it")
+    if check if watch else (heal or branch or path):
+        raise InvalidInput("-check cannot be used with -watch, and -heal, -branch and -path need it")
     when = Prune.FIRST if prune_first else Prune.LAST if prune else Prune.NEVER
     location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
     if watch:
@@ -122,7 +126,7 @@ def apply(
         # so that the lock is released, and the checkout removed
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         of = ApplySet.of(shown, name, path or location)
-        Watch(settings, console, location, branch or "HEAD", path, of, when, skipped).run(
+        Watch(settings, console, location, branch or "HEAD", path, of, when, skipped, heal).run(
             max(interval_s, 0.1)
         )
     if not Path(source).is_dir():

@@ -10,7 +10,7 @@ from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
-from tests.support.cli.two_regions import job_text, regions
+from tests.support.cli.two_regions import in_regions, job_text, regions
 
 __all__ = ["regions"]
 
@@ -34,9 +34,9 @@ class Repository:
         self.git("add", "-A")
         self.git("commit", "-qm", "change")
 
-    def watcher(self, path="a"):
+    def watcher(self, path="a", heals=False):
         of = ApplySet.of(f"{self.path} {path}", "", path)
-        watch = Watch(Settings(), Console(), str(self.path), "HEAD", path, of, Prune.LAST, ())
+        watch = Watch(Settings(), Console(), str(self.path), "HEAD", path, of, Prune.LAST, (), heals)
 
         def poll():
             watch.poll(self.path.with_name(f"checkout-{path}"))
@@ -112,3 +112,50 @@ def test_a_bad_commit_is_reported_and_the_next_one_applied(repository, regions, 
         assert "was not applied: ZeroDivisionError" in poll()
     repository.commit({"a/db.hcl": job_text("db")})
     assert "is applied" in poll() and regions.job("web")
+
+
+def test_healing_undoes_changes_by_hand_except_counts_that_the_file_leaves_open(repository, regions, encamp):
+    poll, fixed = repository.watcher(heals=True), job_text("fixed").replace('"g" {', '"g" {\ncount = 1')
+    repository.commit({"a/open.hcl": job_text("open"), "a/fixed.hcl": fixed, "a/compose.yaml": SERVICE})
+    poll(), regions.sleep(20)
+    assert poll() == ""
+    for name in ("open", "fixed"):
+        assert encamp("job", "scale", "-detach", name, "3").code == 0
+    encamp("job", "stop", "-detach", "-purge", "a")
+    assert "1 to create, 1 to update" in poll() and poll() == ""
+    repository.commit({"a/open.hcl": job_text("open", "priority = 60")})
+    assert "Count" not in poll() and regions.job("open").priority == 60
+    assert [regions.job(name).task_groups[0].count for name in ("open", "fixed")] == [3, 1]
+    repository.commit({"a/open.hcl": 'job "open" {'})
+    encamp("job", "stop", "-detach", "fixed")
+    assert "not applied" in poll() and poll() == "" and regions.job("fixed").stop
+
+
+@pytest.mark.parametrize("top", ["", in_regions("east", "west")])
+def test_healing_leaves_an_automatic_revert_until_the_next_commit(repository, regions, encamp, top):
+    poll, top = repository.watcher(heals=True), top + "update { auto_revert = true }"
+    for end in ("", "failed"):
+        repository.commit({"a/web.hcl": job_text("web", top, end)})
+        poll(), regions.sleep(30)
+    assert "not healed" in poll() and poll() == "" and regions.job("web").reverts_to == 0
+    encamp("job", "stop", "-detach", "web")
+    poll = repository.watcher(heals=True)
+    assert "not healed" in poll() + poll() and regions.job("web").stop
+    repository.commit({"a/web.hcl": job_text("web", top)})
+    poll(), regions.sleep(30), encamp("job", "stop", "-detach", "web")
+    assert "Healing" in poll()
+
+
+def test_healing_repeats_no_batch_job_and_keeps_a_removal_due(repository, regions, encamp):
+    poll = repository.watcher(heals=True)
+    repository.commit(
+        {"a/web.hcl": job_text("old"), "a/once.hcl": job_text("once", 'type = "batch"', "complete")}
+    )
+    poll(), regions.sleep(20), poll()
+    repository.commit({"a/web.hcl": job_text("new")})
+    poll(), encamp("job", "stop", "-detach", "new")
+    assert "Healing" in poll()
+    regions.sleep(20)
+    assert 'Removed the job "old"' in poll()
+    encamp("job", "stop", "-detach", "once")
+    assert poll() == ""
