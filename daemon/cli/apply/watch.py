@@ -17,8 +17,8 @@ from typing import NoReturn
 from daemon.cli import connect
 from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
+from daemon.cli.apply.drift import correct_drift
 from daemon.cli.apply.folder import Folder
-from daemon.cli.apply.heal import correct_drift
 from daemon.cli.apply.record import SUBMITTED, Entry, Record
 from daemon.cli.apply.resources import Key, Resource
 from daemon.cli.apply.sets import ApplySet, last_part

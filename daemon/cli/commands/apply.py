@@ -64,7 +64,10 @@ DRIFT = 2
 )
 @option("-watch", is_flag=True, help="Follow a git repository, and apply each new commit without asking.")
 @option(
-    "-heal", is_flag=True, help="With -watch: also undo changes between commits, except automatic reverts."
+    "-heal",
+    "heals",
+    is_flag=True,
+    help="With -watch: also undo changes between commits, except automatic reverts.",
 )
 @option(
     "-branch", default="", metavar="NAME", help="With -watch: the branch. Default: that of the repository."
@@ -99,7 +102,7 @@ def apply(
     detach: bool,
     timeout_s: float,
     watch: bool,
-    heal: bool,
+    heals: bool,
     branch: str,
     path: str,
     interval_s: float,
@@ -115,7 +118,7 @@ def apply(
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    if check if watch else (heal or branch or path):
+    if check if watch else (heals or branch or path):
         raise InvalidInput("-check cannot be used with -watch, and -heal, -branch and -path need it")
     when = Prune.FIRST if prune_first else Prune.LAST if prune else Prune.NEVER
     location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
@@ -126,7 +129,7 @@ def apply(
         # so that the lock is released, and the checkout removed
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         of = ApplySet.of(shown, name, path or location)
-        Watch(settings, console, location, branch or "HEAD", path, of, when, skipped, heal).run(
+        Watch(settings, console, location, branch or "HEAD", path, of, when, skipped, heals).run(
             max(interval_s, 0.1)
         )
     if not Path(source).is_dir():

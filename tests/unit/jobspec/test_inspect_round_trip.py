@@ -58,8 +58,10 @@ def generate(kind, numbers, default=None):
             return next(each for each in kind.cls if each != default)
         case inspect.BoolType():
             return default is not True
-        case inspect.IntType() | inspect.FloatType():
+        case inspect.IntType():
             return next(numbers)
+        case inspect.FloatType():
+            return next(numbers) + 0.5
     return f"text{next(numbers)}"
 
 
