@@ -60,6 +60,8 @@ def generate(kind, numbers, default=None):
             return default is not True
         case inspect.IntType():
             return next(numbers)
+        case inspect.FloatType():
+            return next(numbers) + 0.5
     return f"text{next(numbers)}"
 
 
