@@ -116,6 +116,19 @@ def _is_once(service: Service, services: list[Service]) -> bool:
     )
 
 
+def _overlap_obstacle(members: list[Service], storages: list[Storage], network: Network) -> str:
+    """Why an old and a new container cannot run at the same time; "": they can."""
+    if members[0].edition == 1:
+        return "the project has edition 1"
+    if any(each.volumes or each.has_writable_mounts for each in storages):
+        return "two containers would share a volume or a writable host path"
+    if network.mode == "host" or (network.has_static_ports and not network.spread):
+        return "two containers would need the same port of the node"
+    if not all(each.get("x-encamp.stateless") for each in members):
+        return "the image may keep data in a VOLUME; if it does not, set `x-encamp: {stateless: true}`"
+    return ""
+
+
 def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
     """The group of a service, and of its guests: the services that use its network."""
     members = [service, *(each for each in services if each.group == service.name != each.name)]
@@ -152,7 +165,8 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
         with out.block("volume", label, service.at("volumes")):
             out.set(type="host", source=source)
     _restart(out, service, once=once)
-    deploy.update(out, members, count, once=once)
+    obstacle = "the service runs only once" if once else _overlap_obstacle(members, storages, network)
+    deploy.update(out, members, count, once=once, obstacle=obstacle)
     if not once and service.edition == 1:
         _service(out, service, routes[0])
     for each, storage, route in zip(members, storages, routes, strict=True):

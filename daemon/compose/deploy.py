@@ -9,6 +9,7 @@ from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.source import Range
 from daemon.model.base import NS_PER_S
+from daemon.model.policies import START_FIRST, STOP_FIRST
 from plugins.durations import format_duration
 
 _CONSTRAINT = re.compile(r"\s*([\w.-]+)\s*(==|!=)\s*(\S.*)", re.ASCII)
@@ -47,16 +48,21 @@ def placement(out: Writer, service: Service) -> None:
             service.warn(where, f"the constraint on {found[1]} has no effect", advice)
 
 
-def update(out: Writer, members: list[Service], count: int, *, once: bool) -> None:
-    """Write the `update` block of a group, if it needs one."""
+def update(out: Writer, members: list[Service], count: int, *, once: bool, obstacle: str) -> None:
+    """Write the `update` block of a group, if it needs one. `obstacle`: why it cannot use start-first."""
     service, where = members[0], "deploy.update_config"
     config = service.get(where, {})
-    for key, honoured in (("order", ("stop-first",)), ("failure_action", ("pause", "rollback"))):
+    for key, honoured in (("order", (STOP_FIRST, START_FIRST)), ("failure_action", ("pause", "rollback"))):
         if config.get(key, honoured[0]) not in honoured:
             service.warn(
                 f"{where}.{key}", f"{key}: {config[key]} has no effect; the update uses {honoured[0]}"
             )
     values: dict[str, Any] = {}
+    if config.get("order") == START_FIRST:
+        if obstacle:
+            service.warn(f"{where}.order", f"the update uses stop-first, because {obstacle}")
+        else:
+            values["order"] = START_FIRST
     if "parallelism" in config:
         values["max_parallel"] = config["parallelism"] or max(count, 1)
     if config.get("failure_action") == "rollback":

@@ -115,6 +115,10 @@ class Network:
         if known["loopback"] != new["loopback"]:
             self._service.warn(entry, "this port gets the address of the earlier entry, for both TCP and UDP")
 
+    @property
+    def has_static_ports(self) -> bool:
+        return any(port.get("static") for port, _ in self._ports.values())
+
     def label_of(self, target: str, protocol: str, *, publish: bool) -> str | None:
         """The port at which other nodes reach this one of the container. `publish`: add it if it is missing."""
         if not target.isdecimal():

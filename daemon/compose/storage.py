@@ -73,6 +73,8 @@ class Storage:
     #: for the driver's `volumes`.
     host_paths: list[str] = field(default_factory=list)
     writes_host_paths: bool = False
+    #: the same, including paths of the system, which hold no data.
+    has_writable_mounts: bool = False
 
     def read(self) -> None:
         """Convert all entries."""
@@ -152,6 +154,7 @@ class Storage:
             self.blocks[-1][2]["bind_options"] = (
                 {"propagation": each} if (each := bind.get("propagation")) else None
             )
+        self.has_writable_mounts |= not read_only
         self.writes_host_paths |= not (read_only or _OF_THE_SYSTEM.fullmatch(source))
         self.needs.host_paths.add(source)
         self.needs.mounts[self.service.name, target] = source

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.job import Job, TaskGroup
-from daemon.model.policies import MigrateStrategy
+from daemon.model.policies import START_FIRST, MigrateStrategy
 from daemon.model.service import Service
 
 
@@ -17,7 +17,15 @@ def with_own_fields(job: Job, stored: Job) -> Job:
     """The job with the stored values of the keys that only encamp has."""
     kept: Job = _with_own(JOB, job, stored)
     groups = tuple(_with_port_labels(group, stored.group(group.name) or group) for group in kept.task_groups)
+    groups = tuple(_with_order(group, stored.group(group.name) or group) for group in groups)
     return replace(kept, task_groups=groups)
+
+
+def _with_order(group: TaskGroup, stored: TaskGroup) -> TaskGroup:
+    """A `migrate` block that has only Nomad's defaults arrives as no block."""
+    if group.migrate is None and stored.migrate is not None and stored.migrate.order == START_FIRST:
+        return replace(group, migrate=MigrateStrategy(order=START_FIRST))
+    return group
 
 
 def _with_own(definition: BlockDef, value: Any, stored: Any) -> Any:

@@ -24,7 +24,7 @@ STOPPED_FOR_VOLUME = "alloc was stopped for a move, restore or backup of a volum
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
 
-    newer: ClassVar[dict[str, int]] = {"by_user": 3}
+    newer: ClassVar[dict[str, int]] = {"by_user": 3, "to_node": 4}
 
     migrate: bool = False
     reschedule: bool = False
@@ -33,6 +33,8 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     migrate_disable_placement: bool = False
     #: `alloc stop` has asked for the migration, and not a drain.
     by_user: bool = False
+    #: a rebalance asks for a replacement on this node. If that is impossible, the allocation stays.
+    to_node: str = ""
 
 
 class AllocHealth(Wire, frozen=True, kw_only=True):
@@ -72,7 +74,7 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 class Allocation(Wire, frozen=True, kw_only=True):
     """One placed task group on one node."""
 
-    newer: ClassVar[dict[str, int]] = {"holds_quota": 4}
+    newer: ClassVar[dict[str, int]] = {"holds_quota": 4, "overlaps": 4}
 
     id: str
     name: str
@@ -97,6 +99,8 @@ class Allocation(Wire, frozen=True, kw_only=True):
     reschedule_tracker: RescheduleTracker | None = None
     previous_allocation: str = ""
     next_allocation: str = ""
+    #: with start-first, the allocation that keeps running until this one is healthy.
+    overlaps: str = ""
     followup_eval_id: str = ""
     #: when the servers lost contact with it: it became unknown, or lost with its node. 0: never, or this has been
     #: resolved.
@@ -129,6 +133,17 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def terminal(self) -> bool:
         """True when it has ended, or shall end, according to the servers or to the node."""
         return self.server_terminal or self.client_terminal
+
+    @property
+    def is_healthy(self) -> bool:
+        """True when it runs, and was judged healthy."""
+        health = self.deployment_status
+        return self.client_status == ClientStatus.RUNNING and health is not None and health.healthy is True
+
+    @property
+    def is_leaving(self) -> bool:
+        """True when a drain, a user or a rebalance has asked for its replacement."""
+        return self.desired_transition.migrate or bool(self.desired_transition.to_node)
 
     @property
     def counts_in_quota(self) -> bool:

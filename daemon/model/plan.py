@@ -4,6 +4,8 @@ Theory: the scheduler is a function `(EvalInput, Fleet) -> Attempt`. It never bl
 of a plan is committed, the leader starts the evaluation again with newer data, and counts the attempts.
 """
 
+from typing import ClassVar
+
 from daemon.model.alloc import Allocation, AllocBlock, RescheduleTracker
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
@@ -24,6 +26,8 @@ class AllocStop(Wire, frozen=True, kw_only=True):
     With `desired_status` evict, it makes room for `replaced_by`, an allocation of another job.
     """
 
+    newer: ClassVar[dict[str, int]] = {"next_allocation": 4}
+
     alloc_id: str
     node_id: str
     desired_status: DesiredStatus = DesiredStatus.STOP
@@ -32,6 +36,8 @@ class AllocStop(Wire, frozen=True, kw_only=True):
     client_status: ClientStatus | None = None
     followup_eval_id: str = ""
     replaced_by: str = ""
+    #: its replacement, if an earlier plan has started that first.
+    next_allocation: str = ""
 
 
 class InPlaceUpdate(Wire, frozen=True, kw_only=True):

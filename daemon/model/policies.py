@@ -12,6 +12,8 @@ SECOND = NS_PER_S
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 
+STOP_FIRST, START_FIRST = "stop-first", "start-first"
+
 
 class Constraint(Wire, frozen=True, kw_only=True):
     """Hard filter: `l_target OPERAND r_target`, e.g. `${attr.kernel.name}` = `linux`."""
@@ -52,6 +54,8 @@ class Spread(Wire, frozen=True, kw_only=True):
 class UpdateStrategy(Wire, frozen=True, kw_only=True):
     """How a changed group is rolled out. `max_parallel` 0 means that there is no update block."""
 
+    newer: ClassVar[dict[str, int]] = {"order": 4}
+
     stagger_ns: int = 30 * SECOND
     max_parallel: int = 1
     health_check: str = "checks"
@@ -61,15 +65,21 @@ class UpdateStrategy(Wire, frozen=True, kw_only=True):
     auto_revert: bool = False
     auto_promote: bool = False
     canary: int = 0
+    #: not in Nomad.
+    order: str = STOP_FIRST
 
 
 class MigrateStrategy(Wire, frozen=True, kw_only=True):
     """How a drain moves the allocations of one group (service jobs only)."""
 
+    newer: ClassVar[dict[str, int]] = {"order": 4}
+
     max_parallel: int = 1
     health_check: str = "checks"
     min_healthy_time_ns: int = 10 * SECOND
     healthy_deadline_ns: int = 5 * MINUTE
+    #: not in Nomad.
+    order: str = STOP_FIRST
 
 
 class RestartPolicy(Wire, frozen=True, kw_only=True):

@@ -129,12 +129,12 @@ def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
 
 
 # fmt: off
-shape(Allocation, hidden=("job_spec_index", "away_since_ns", "holds_quota"))
+shape(Allocation, hidden=("job_spec_index", "away_since_ns", "holds_quota", "overlaps"))
 shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
-shape(DesiredTransition, hidden=("by_user",), null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
+shape(DesiredTransition, hidden=("by_user", "to_node"), null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
 shape(TaskEvent, never_null=("details",), finish=_event)

@@ -140,7 +140,7 @@ def row_of(
     tracker = previous.reschedule_tracker
     if request.reschedule and group.reschedule_policy is not None:
         tracker = reschedule.tracker_of_replacement(previous, group.reschedule_policy, plan.input.now_ns)
-    elif request.tied:
+    elif request.tied or request.overlaps:
         # an update starts a new reschedule history.
         tracker = None
     return Allocation(
@@ -161,6 +161,7 @@ def row_of(
         ),
         reschedule_tracker=tracker,
         previous_allocation=previous.id,
+        overlaps=request.overlaps,
         metrics=at.metric,
         create_time_ns=plan.input.now_ns,
         modify_time_ns=plan.input.now_ns,

@@ -21,6 +21,7 @@ def stop_record(stop: Stop) -> AllocStop:
         node_id=stop.alloc.node_id,
         desired_description=stop.description,
         client_status=stop.client_status,
+        next_allocation=stop.next_allocation,
     )
 
 

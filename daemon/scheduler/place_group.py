@@ -87,7 +87,11 @@ class GroupPlacer(GroupContext):
             placed.has_passed_over |= self.quota.has_passed_over
 
     def replace(self, request: Replace) -> None:
-        """Place a replacement on the best node."""
+        """Place a replacement on the best node. A rebalance names the node, and its move is optional."""
+        if request.to_node:
+            if (row := self.plan.working.row(request.to_node)) >= 0:
+                self.replace_at(request, row)
+            return
         if self.replace_at(request, -1):
             return
         self.fail()
@@ -126,7 +130,7 @@ class GroupPlacer(GroupContext):
         if row < 0:
             row = self._pick(request)
         eviction = None
-        if row < 0 or ranker.keys[row] == CLOSED:
+        if (row < 0 or ranker.keys[row] == CLOSED) and not request.to_node:
             eviction = self._preempt(row, self._penalised(request))
         if eviction is not None:
             row = eviction.row

@@ -30,7 +30,7 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
     Returns the exit code. 0: complete; 1: cancelled, or something is still stopping.
     """
     follower = Follower(session, "*", verbose=verbose)
-    watch = DrainWatch(verbose=verbose)
+    watch = DrainWatch(verbose=verbose, is_replaced=lambda alloc: _is_replaced(session, alloc))
     ended_s: float | None = None
     moves = DrainMoves(session, node.id)
     while True:
@@ -52,6 +52,13 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
                 [Line(f'Node "{id_}": allocations are still stopping after {span(STOPPING_S)}', info=True)]
             )
             return 1
+
+
+def _is_replaced(session: Session, alloc: Allocation) -> bool:
+    pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace)
+    return any(
+        each.overlaps == alloc.id and not each.server_terminal for page in pages for each in page.allocations
+    )
 
 
 def _allocs(session: Session, node_id: str) -> list[Allocation]:

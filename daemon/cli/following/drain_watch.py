@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from daemon.cli.following.watch import LINES_MAX, Line
 from daemon.cli.text import many, short, span
@@ -25,7 +25,11 @@ STUCK_S = 5.0
 class DrainWatch:
     """Reports changes; `drained` and `empty` show the progress."""
 
-    def __init__(self, *, verbose: bool = False) -> None:
+    def __init__(
+        self, *, verbose: bool = False, is_replaced: Callable[[Allocation], bool] = lambda _: False
+    ) -> None:
+        """`is_replaced`: whether an allocation that still runs has a replacement, as with start-first."""
+        self._is_replaced = is_replaced
         self._verbose = verbose
         self._strategy: DrainStrategy | None = None
         self._said: dict[str, tuple[str, bool, str]] = {}
@@ -148,6 +152,10 @@ class DrainWatch:
             text += f"; not moved yet: {jobs}{more}"
         assert node.drain_strategy is not None
         lines = [Line(f"{text}; {deadline_words(node.drain_strategy, now_ns)}")]
+        if replaced := [each for each in stuck if self._is_replaced(each)]:
+            names = ", ".join(each.name for each in replaced[:5])
+            lines.append(Line(f"Waiting for a healthy replacement (start-first): {names}"))
+            stuck = [each for each in stuck if each not in replaced]
         if stuck and not node.drain_strategy.move_volumes:
             places = Counter(alloc.job_id for alloc in stuck)
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))

@@ -10,6 +10,7 @@ from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import (
     check_disconnect,
     check_migrate,
+    check_order,
     check_reschedule,
     check_restart,
     check_update,
@@ -143,11 +144,13 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         _check_scaling(group, report.below("scaling"))
     if group.migrate is not None:
         check_migrate(group.migrate, job.type, report.below("migrate"))
+        check_order(job, group, group.migrate, report.below("migrate"))
     if group.disconnect is not None:
         check_disconnect(group.disconnect, job.type, report.below("disconnect"))
     if group.update is not None:
         inner = report.below("update")
         check_update(group.update, job.type, inner)
+        check_order(job, group, group.update, inner)
         is_sized = bool(group.count) or job.multiregion is None
         if job.type is JobType.SERVICE and is_sized and group.update.max_parallel > max(group.count, 1):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"

@@ -6,8 +6,12 @@ from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.problem import Report
 from daemon.model.defaults import default_reschedule
 from daemon.model.enums import JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.local_data import exclusive_data
 from daemon.model.policies import (
     SECOND,
+    START_FIRST,
+    STOP_FIRST,
     DisconnectStrategy,
     MigrateStrategy,
     ReschedulePolicy,
@@ -124,6 +128,29 @@ def check_migrate(migrate: MigrateStrategy, job_type: JobType, report: Report) -
         message = "with max_parallel 0, a drain migrates no allocation before its deadline"
         report.warn("max_parallel", message)
     _check_health(migrate, report, may_be_equal=True)
+
+
+def check_order(job: Job, group: TaskGroup, rules: UpdateStrategy | MigrateStrategy, report: Report) -> None:
+    """With start-first, an allocation and its replacement must be able to run at the same time."""
+    one_of(report, "order", rules.order, (STOP_FIRST, START_FIRST))
+    if rules.order != START_FIRST:
+        return
+    advice = f'set order = "{STOP_FIRST}" in group "{group.name}"'
+    if job.type is not JobType.SERVICE or group.once:
+        report.error("order", "start-first is only for the long-running groups of service jobs", advice)
+    if data := exclusive_data(group):
+        advice += ", or use only volumes that are read-only or have a multi-writer access_mode"
+        report.error("order", f"with start-first, two allocations would use {data} at the same time", advice)
+    if isinstance(rules, UpdateStrategy):
+        report.need(rules.max_parallel != 0, "order", "start-first needs a max_parallel of at least 1")
+        static = [
+            port for each in group.networks for port in each.reserved_ports if not port.ignore_collision
+        ]
+        if static:
+            message = (
+                f"with start-first, an update needs another node on which port {static[0].value} is free"
+            )
+            (report.error if job.colocate else report.warn)("order", message, "use a dynamic port")
 
 
 def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: Report) -> None:

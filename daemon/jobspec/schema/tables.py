@@ -143,6 +143,8 @@ DEPENDS_ON = job_block("depends_on", Dependency, IN_PLACE,
 
 # Policies
 
+_ORDER = Key("order",
+    "`stop-first`, or `start-first`: the old allocation stops only when its replacement is healthy.", ALLOWED, own=True)
 UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
     "How a deployment replaces the allocations of a service or system job when the job changes.",
     Key("max_parallel", "How many allocations are replaced at a time; 0 replaces all at once, without a deployment.",
@@ -160,13 +162,15 @@ UPDATE = job_block("update", UpdateStrategy, IN_PLACE,
     Key("canary",
         "How many allocations of the new version start beside the old ones and wait for promotion; in system jobs, a "
         "percentage of the nodes.", ALLOWED),
+    _ORDER,
 )
 MIGRATE = job_block("migrate", MigrateStrategy, IN_PLACE,
-    "How quickly the allocations of a service leave a node that is drained.",
+    "How quickly the allocations of a service leave a node in a drain or a rebalance.",
     Key("max_parallel", "How many allocations of the group may be missing or not yet healthy at a time.", ALLOWED),
     Key("health_check", "What makes a replacement healthy: `checks` or `task_states`.", ALLOWED),
     Key("min_healthy_time", "How long a replacement must pass the health check before it counts as healthy.", ALLOWED),
     Key("healthy_deadline", "The time after which a replacement that is not healthy counts as unhealthy.", ALLOWED),
+    _ORDER,
 )
 DISCONNECT = job_block("disconnect", DisconnectStrategy, IN_PLACE,
     "What happens to the allocations of a node that the servers cannot reach.",

@@ -38,7 +38,7 @@ def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> li
     needs = exclusive(alloc)
 
     def follows(other: Allocation, is_leaving: bool) -> bool:
-        if other.id == alloc.previous_allocation:
+        if other.id == alloc.previous_allocation != alloc.overlaps:
             return True
         if (other.create_index, other.id) >= (alloc.create_index, alloc.id):
             return False

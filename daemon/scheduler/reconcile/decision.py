@@ -16,6 +16,7 @@ class Stop(msgspec.Struct, frozen=True):
     alloc: Allocation
     description: str
     client_status: ClientStatus | None = None
+    next_allocation: str = ""
 
 
 class Replace(msgspec.Struct, frozen=True):
@@ -27,6 +28,10 @@ class Replace(msgspec.Struct, frozen=True):
     reschedule: bool = False
     description: str = ""
     canary: bool = False
+    #: see `Allocation.overlaps`.
+    overlaps: str = ""
+    #: the only node that may take it.
+    to_node: str = ""
 
 
 class GroupDecision(msgspec.Struct):
@@ -100,6 +105,7 @@ STOPPED = "the job is stopped"
 NOT_NEEDED = "it exceeds the group's count"
 GROUP_GONE = "the group is not part of the job any more"
 MIGRATING = "it is being moved to another node"
+REBALANCED = "a rebalance has moved it to another node"
 RESCHEDULED = "it failed and is replaced by its reschedule policy"
 UPDATED = "it is replaced because of an update of the job"
 TAKEN_OVER = "a promoted canary has replaced it"

@@ -10,11 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-from daemon.scheduler.reconcile import canaries
+from daemon.scheduler.reconcile import canaries, overlap
 from daemon.scheduler.reconcile.away import set_apart
 from daemon.scheduler.reconcile.classify import Sets, classify, stuck_on_lost_nodes
 from daemon.scheduler.reconcile.decision import (
@@ -22,6 +24,7 @@ from daemon.scheduler.reconcile.decision import (
     MIGRATING,
     NODE_LOST,
     NOT_NEEDED,
+    REBALANCED,
     RESCHEDULED,
     TAKEN_OVER,
     UPDATED,
@@ -74,6 +77,7 @@ class GroupPass(GroupFacts):
             self.allocs = [alloc for alloc in self.allocs if not (alloc.terminal and job.outdated(alloc))]
         elif group.once:
             self.allocs = without_outdated(self.allocs, job.changed)
+        self.allocs, waiting = overlap.resolve(self, self.allocs)
         sets = self.sets = classify(
             self.allocs,
             job.nodes,
@@ -105,6 +109,8 @@ class GroupPass(GroupFacts):
         added = self._fill(hold=away.hold)
         total = added + len(decision.in_place) + len(destructive)
         self._roll(destructive)
+        self._rebalance()
+        overlap.start_first(self, waiting)
         changing = bool(destructive or decision.in_place)
         ran = any(not job.outdated(alloc) for alloc in self.allocs)
         job.deployments.begin(group.name, deployment, total, ran=ran, changing=changing)
@@ -121,7 +127,7 @@ class GroupPass(GroupFacts):
         ended = stop.client_status is not None or stop.alloc.client_terminal
         if ended or not self.job.on_lost_node(stop.alloc):
             return stop
-        return Stop(stop.alloc, stop.description, ClientStatus.LOST)
+        return replace(stop, client_status=ClientStatus.LOST)
 
     def _settle(self) -> None:
         """Keep either an allocation that is back or its replacement, and stop the other."""
@@ -216,6 +222,16 @@ class GroupPass(GroupFacts):
             else:
                 decision.stops.append(Stop(alloc, MIGRATING))
                 decision.replacements.append(Replace(alloc.index, alloc, tied=False))
+
+    def _rebalance(self) -> None:
+        """Move what a rebalance has marked, unless the group has anything else to do."""
+        if self.decision.settled and self.group.name not in self.job.input.holds:
+            self.decision.replacements = [
+                Replace(alloc.index, alloc, tied=True, description=REBALANCED, to_node=node_id)
+                for alloc in self.sets.untainted
+                if (node_id := alloc.desired_transition.to_node)
+                and not (alloc.terminal or self.job.on_lost_node(alloc))
+            ]
 
     def _fill(self, *, hold: bool) -> int:
         """Fill up to the count. Returns how many are missing; a deployment may hold some of them back."""

@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.health import health_rules, migrate_rules
+from daemon.model.health import is_judged, migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.state.commands import NodeDrain
@@ -201,25 +201,16 @@ def to_move(
 ) -> list[Allocation]:
     """Which of `drainable` to mark now. `allocs`: all of the group; `forced`: ids that are marked anyway."""
     gone = set(forced)
+    live = {alloc.id: alloc for alloc in allocs if not alloc.terminal}
     healthy = sum(
-        not alloc.terminal
-        and not alloc.desired_transition.migrate
+        not alloc.is_leaving
+        and alloc.overlaps not in live
         and alloc.id not in gone
-        and _is_judged(job, group, alloc)
-        for alloc in allocs
+        and is_judged(job, group, alloc)
+        for alloc in live.values()
     )
     budget = healthy - (group.count - migrate_rules(group).max_parallel)
     return drainable[: max(0, budget)]
-
-
-def _is_judged(job: Job, group: TaskGroup, alloc: Allocation) -> bool:
-    """True when its health is known, good or bad. If people set the health, running is enough."""
-    if alloc.deployment_status is not None and alloc.deployment_status.healthy is not None:
-        return True
-    rules = health_rules(job, group, alloc.deployment_id)
-    return (
-        rules is not None and rules.health_check == "manual" and alloc.client_status == ClientStatus.RUNNING
-    )
 
 
 def _mark_once(alloc: Allocation, transition: DesiredTransition, result: Step) -> None:

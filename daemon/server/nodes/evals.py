@@ -103,7 +103,12 @@ def _trigger(alloc: Allocation, status: ClientStatus, healthy: bool | None, batc
         if alloc.client_status == ClientStatus.UNKNOWN:
             return Trigger.RECONNECT
     # the deployment controller judges the allocations that belong to a deployment
-    if healthy is not None and healthy != before and not batch and not alloc.deployment_id:
+    if (
+        healthy is not None
+        and healthy != before
+        and not batch
+        and (alloc.overlaps or not alloc.deployment_id)
+    ):
         return Trigger.DEPLOYMENT_WATCHER
     return None
 

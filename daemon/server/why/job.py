@@ -178,6 +178,17 @@ def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:
     return f"its evaluation {waiting[0].id[:8]} is not finished yet." if waiting else ""
 
 
+def _overlap_lines(live: list[Allocation]) -> list[str]:
+    """Unhealthy replacements for which, with start-first, an old allocation waits in vain."""
+    ids = {each.id for each in live}
+    return [
+        f"allocation {each.overlaps[:8]} keeps running, because its replacement is unhealthy; "
+        f"`encamp alloc stop {each.id[:8]}` starts another"
+        for each in live
+        if each.overlaps in ids and each.deployment_status and each.deployment_status.healthy is False
+    ]
+
+
 def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bool) -> str:
     bad = [group for group in groups if group.lines]
     if not bad:
@@ -226,6 +237,7 @@ def _group(
     if not job.stop:
         lines.extend(_allocation_lines(job, group, mine, due))
         lines.extend(_without_space(state, live))
+        lines.extend(_overlap_lines(live))
         lines.extend(_failed_evaluation_lines(evals, metric))
         lines.extend(limit_lines(job, group, mine))
     desired = group.count if not is_system(job) else len(live) + len(done)

@@ -134,6 +134,7 @@ def _updated(draft: Draft, before: Allocation, update: ClientUpdate) -> Allocati
 
 def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTransition:
     return DesiredTransition(
+        to_node=stored.to_node,
         by_user=stored.by_user or asked.by_user,
         migrate=stored.migrate or asked.migrate,
         reschedule=stored.reschedule or asked.reschedule,

@@ -298,7 +298,7 @@ def _store_alloc(run: _Pass, alloc: Allocation) -> None:
     if len(draft.tables.volumes) and _sticky(run, alloc.job_version, alloc.task_group):
         _claim(run, alloc)
     before = draft.tables.allocs.bare(alloc.previous_allocation) if alloc.previous_allocation else None
-    if before is not None and before.id != alloc.id:
+    if before is not None and before.id not in (alloc.id, alloc.overlaps):
         after = replace(
             before, next_allocation=alloc.id, modify_index=draft.index, modify_time_ns=draft.time_ns
         )
@@ -329,6 +329,7 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
         client_status=status or before.client_status,
         client_description=stop.desired_description if status else before.client_description,
         followup_eval_id=stop.followup_eval_id or before.followup_eval_id,
+        next_allocation=stop.next_allocation or before.next_allocation,
         away_since_ns=draft.time_ns if status == ClientStatus.LOST else before.away_since_ns,
         holds_quota=before.holds_quota if wanted else run.quotas_count_stops,
         preempted_by_allocation=stop.replaced_by if names_successor else before.preempted_by_allocation,

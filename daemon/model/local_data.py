@@ -1,0 +1,56 @@
+"""Finds the data that a group keeps outside its tasks, as far as its job says. Pure."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator
+
+from daemon.model.job import Task, TaskGroup, VolumeRequest
+
+
+def has_local_data(group: TaskGroup) -> bool:
+    """Whether another node may lack something that it reads or writes."""
+    return bool(group.volumes or exclusive_data(group)) or any(any(_mounts(each)) for each in group.tasks)
+
+
+def exclusive_data(group: TaskGroup) -> str:
+    """Names the data that an allocation and its replacement must not use at the same time; "": there is none."""
+    for name, volume in group.volumes.items():
+        if not _is_shared(volume):
+            return f'the volume "{name}"'
+    for task in group.tasks:
+        for source, is_read_only in _mounts(task):
+            if not is_read_only:
+                return f'the writable mount "{source}"'
+    if group.ephemeral_disk.sticky or group.ephemeral_disk.migrate:
+        return "a sticky ephemeral disk"
+    if group.sticky_node:
+        return "the data of sticky_node"
+    return "the volumes of keep_anonymous_volumes" if group.keep_anonymous_volumes else ""
+
+
+def _is_shared(volume: VolumeRequest) -> bool:
+    if volume.sticky or (volume.type == "csi" and not volume.access_mode.startswith("multi-node")):
+        return False
+    return volume.read_only or volume.access_mode.endswith("multi-writer")
+
+
+def _mounts(task: Task) -> Iterator[tuple[str, bool]]:
+    """The host paths and named volumes of a container, and whether each is read-only. `config` may be invalid."""
+    for key in ("volumes", "mount", "mounts"):
+        value = task.config.get(key, ())
+        for each in value if isinstance(value, list | tuple) else (value,):
+            if isinstance(each, dict):
+                source, is_named = str(each.get("source", "")), each.get("type", "volume") == "volume"
+                is_read_only = each.get("readonly") is True
+            else:
+                source, _, rest = str(each).partition(":")
+                is_named = bool(task.config.get("volume_driver"))
+                is_read_only = "ro" in rest.replace(":", ",").split(",")[1:]
+            if source and (is_named or _leaves_allocation(source)):
+                yield source, is_read_only
+
+
+def _leaves_allocation(path: str) -> bool:
+    """A relative path starts in the task's directory; one with a variable may lead anywhere."""
+    return posixpath.normpath(path).startswith(("/", "../..", "$"))

@@ -1,0 +1,89 @@
+"""`order = "start-first"`: an allocation keeps running until its replacement is healthy. Pure.
+
+Theory: the replacement names the old allocation in `overlaps`. The other steps of a pass see only one of the two. That
+is usually the replacement, so it is counted, rescheduled and updated like any allocation, and whatever replaces it
+overlaps the same old one. If the replacement is given up, they see the old allocation again, which has not changed.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus
+from daemon.model.policies import START_FIRST
+from daemon.scheduler.reconcile.decision import MIGRATING, REBALANCED, UPDATED, Replace, Stop
+from daemon.scheduler.reconcile.facts import GroupFacts
+
+GIVEN_UP = "the allocation that it was to replace keeps running"
+
+
+def resolve(at: GroupFacts, allocs: list[Allocation]) -> tuple[list[Allocation], dict[str, Allocation]]:
+    """Stop one of each pair that is decided. Returns what the pass sees, and replacement id -> waiting allocation."""
+    started = [each for each in allocs if each.overlaps and not each.server_terminal]
+    if not started:
+        return allocs, {}
+    wanted = {each.id: each for each in allocs if not each.server_terminal}
+    hidden, waiting = set(), {}
+    for new in started:
+        if (old := wanted.get(new.overlaps)) is None:
+            continue
+        must_stop = _must_stop(at, old)
+        if not must_stop and _is_given_up(at, old, new):
+            at.decision.stops.append(Stop(new, GIVEN_UP))
+            hidden.add(new.id)
+            continue
+        hidden.add(old.id)
+        if must_stop or new.is_healthy or new.client_status == ClientStatus.COMPLETE:
+            asked = old.desired_transition
+            why = MIGRATING if asked.migrate else REBALANCED if asked.to_node else UPDATED
+            at.decision.stops.append(Stop(old, why, next_allocation=new.id))
+        else:
+            waiting[new.id] = old
+    return [each for each in allocs if each.id not in hidden], waiting
+
+
+def _must_stop(at: GroupFacts, old: Allocation) -> bool:
+    """It has ended or is lost, a user has stopped it, or the deadline of its drain has passed."""
+    node, asked = at.job.nodes.get(old.node_id), old.desired_transition
+    if node is None or old.client_terminal or asked.by_user:
+        return True
+    if at.job.on_lost_node(old):
+        return not node.held
+    return asked.migrate and not (node.draining or node.ready)
+
+
+def _is_given_up(at: GroupFacts, old: Allocation, new: Allocation) -> bool:
+    """The replacement cannot take over, or the reason for it is gone."""
+    job, deployment = at.job, at.deployment
+    if job.on_lost_node(new) or job.nodes[new.node_id].silent or new.desired_transition.migrate:
+        return True
+    if new.client_status == ClientStatus.COMPLETE and not at.group.may_complete:
+        return True
+    if deployment.failed and new.deployment_id == deployment.deployment_id:
+        return True
+    return not old.is_leaving and (job.changed(new) or not job.outdated(old))
+
+
+def start_first(at: GroupFacts, waiting: dict[str, Allocation]) -> None:
+    """Apply the group's `order` to what the pass has decided."""
+    decision = at.decision
+    # if a replacement exceeds the count, or a canary takes its name, the same goes for the allocation that waits for it
+    decision.stops += [
+        Stop(waiting[each.alloc.id], each.description) for each in decision.stops if each.alloc.id in waiting
+    ]
+    for requests in (decision.destructive, decision.spare, decision.replacements):
+        requests[:] = [_ordered(at, each, waiting) for each in requests]
+
+
+def _ordered(at: GroupFacts, request: Replace, waiting: dict[str, Allocation]) -> Replace:
+    old = request.previous
+    if old.id in waiting:
+        return replace(request, overlaps=old.overlaps)
+    rules = at.group.update if request.description == UPDATED else at.group.migrate
+    if rules is None or rules.order != START_FIRST or not request.tied:
+        return request
+    # one that is unhealthy in a retried deployment serves nobody
+    if old.client_status != ClientStatus.RUNNING or _must_stop(at, old) or at.job.begins_anew(old):
+        return request
+    return replace(request, tied=False, overlaps=old.id)
