@@ -37,6 +37,7 @@ from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
 from daemon.api.quotas import *
+from daemon.api.rebalance import *
 from daemon.api.regions import *
 from daemon.api.resources import RESOURCES as RESOURCES
 from daemon.api.rollouts import *

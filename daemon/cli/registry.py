@@ -318,6 +318,7 @@ TABLE: tuple[Entry, ...] = (
         "operator_recover:recover",
         "Recover with a single server when most servers are lost.",
     ),
+    Entry("operator rebalance", "operator_rebalance:rebalance", "Move allocations to better nodes."),
     Entry("operator scheduler", "", "Manage the scheduler's settings."),
     Entry("operator scheduler get-config", "operator_scheduler:get_config", "Show the scheduler's settings."),
     Entry(

@@ -40,6 +40,7 @@ from daemon.server.nodes.controller import HeartbeatController
 from daemon.server.purges import Purges
 from daemon.server.quarantine.controller import QuarantineController
 from daemon.server.quota_region import QuotaRegion
+from daemon.server.rebalance.controller import RebalanceController
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.key_rotation import KeyRotation
@@ -90,6 +91,7 @@ class Leader:
         add(StateBackups(context, repositories, encrypter))
         self.alerts = add(AlertController(context, self.autopilot.health, pool, examine))
         self.deliveries = add(deliveries)
+        self.rebalance = add(RebalanceController(context))
         add(DrainController(context))
         add(DeploymentController(context))
         add(DependencyController(context))

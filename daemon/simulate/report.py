@@ -5,6 +5,7 @@ from __future__ import annotations
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
 from daemon.model.metrics import NodeScore
+from daemon.model.rebalance import RebalancePlan
 
 #: `Move.note` of what ends with its node.
 NOT_REPLACED = "its job does not replace it"
@@ -109,3 +110,4 @@ class Report(Wire, frozen=True, kw_only=True):
     usage: tuple[NodeUse, ...] = ()
     needed: Needed | None = None
     loss: Loss | None = None
+    rebalance: RebalancePlan | None = None

@@ -14,7 +14,9 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
+from daemon.model.rebalance import check_goals
 from daemon.scheduler.explain.explain import explain_metric
+from daemon.scheduler.rebalance.planner import plan_rebalance
 from daemon.scheduler.reconcile.classify import did_its_work
 from daemon.simulate.kinds import Kind, value_of
 from daemon.simulate.report import (
@@ -40,8 +42,11 @@ def simulate(
     lose: Sequence[str] = (),
     kinds: Sequence[Kind] = (),
     by: str = "node",
+    rebalance: Sequence[str] = (),
 ) -> Report:
     """Place the jobs, lose nodes, and tell. `by`: what the picture groups nodes by; `kinds`: what may be added.
+
+    `rebalance`: the goals of a rebalance that is planned at the end.
 
     Raises: InvalidInput, for what `lose` does not find; EncampError, when the servers would refuse a job.
     """
@@ -53,6 +58,9 @@ def simulate(
     usage = _usage(world, by)
     missing = needed(world, kinds)
     loss = _lose(world, lost, lose, kinds, by) if lost else None
+    if rebalance:
+        check_goals(rebalance)
+        world.start_all()
     return Report(
         fits=not any(group.missing for group in (*groups, *(loss.groups if loss else ()))),
         seed=world.seed,
@@ -61,6 +69,7 @@ def simulate(
         usage=usage,
         needed=missing,
         loss=loss,
+        rebalance=plan_rebalance(world.state, rebalance, world.now_ns) if rebalance else None,
     )
 
 

@@ -112,6 +112,12 @@ class World:
                 self._apply(AllocClientUpdate(time_ns=self.now_ns, node_id=node_id, updates=begun))
         self._apply(NodeStatusUpdate(time_ns=self.now_ns, node_ids=ids, status=NodeStatus.DOWN))
 
+    def start_all(self) -> None:
+        """All that is placed becomes healthy, and its deployments end."""
+        pending = [each for each in self.state.allocs() if each.client_status == ClientStatus.PENDING]
+        self._report(pending, ClientStatus.RUNNING, AllocHealth(healthy=True, timestamp_ns=self.now_ns))
+        self.settle([(each.namespace, each.job_id) for each in self.state.active_deployments()])
+
     def forget_nodes(self, nodes: Iterable[Node]) -> None:
         """Machines leave as if they had never joined: only work that is bound to its node may be on them."""
         ids = tuple(node.id for node in nodes)

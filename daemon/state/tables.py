@@ -36,6 +36,7 @@ from daemon.model.launch import Launches
 from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node
 from daemon.model.quota import QuotaUsed, StoredQuota
+from daemon.model.rebalance import AutoRebalance, Rebalance
 from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
@@ -227,6 +228,8 @@ class Tables:
         self.launches = table("launches", Launches, _job_key, "launches")
         self.failures = table("failures", JobFailures, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
+        self.rebalance = table("rebalance", Rebalance, lambda row: "", "rebalance", _FEW)
+        self.auto_rebalance = table("auto_rebalance", AutoRebalance, lambda row: "", "rebalance", _FEW)
         self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
         self.bindings = table("bindings", JobBindings, _job_key, "volumes")

@@ -25,6 +25,7 @@ from tests.sim.dependencies import DependencyRules
 from tests.sim.multiregion import RolloutRules
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
+from tests.sim.rebalancing import check_moves
 from tests.sim.restarts import RestartRules
 from tests.sim.tell import tell
 
@@ -119,6 +120,7 @@ class Checkers:
             self.catalog.check(state, changes)
             self.dependencies.check(state, changes)
             self.quotas.check(state, command, changes)
+            check_moves(self.world, state, changes)
             self.storage.check(changes)
             self.restarts.check(state, changes)
 
@@ -197,17 +199,19 @@ class Checkers:
             )
 
     def _check_names(self, state, changes):
-        """Never two allocations wanted running under one name, but for canaries and what is out of sight."""
+        """Never two wanted allocations under one name, but for canaries, start-first and what is out of sight."""
         jobs = {(block.namespace, block.job_id): None for block in changes.blocks}
         jobs.update({(new.namespace, new.job_id): None for old, new in changes.allocs if _begins(old, new)})
         for key in jobs:
             job = state.job(*key)
             if job is None or job.type in (JobType.SYSTEM, JobType.SYSBATCH):
                 continue
+            live = [alloc for alloc in state.allocs_by_job(*key) if not alloc.terminal]
+            overlapped = {alloc.overlaps for alloc in live}
             names = Counter(
                 alloc.name
-                for alloc in state.allocs_by_job(*key)
-                if not alloc.terminal and not _is_canary(alloc) and not _may_be_double(job, alloc)
+                for alloc in live
+                if alloc.id not in overlapped and not _is_canary(alloc) and not _may_be_double(job, alloc)
             )
             double = [name for name, count in names.items() if count > 1]
             if double:

@@ -43,6 +43,7 @@ PLANS = {
     "tokens_short": Plan(scenario="tokens", nodes=2, virtual_s=40.0, faults=6, operations=10),
     "csi_short": Plan(scenario="csi_volumes", nodes=3, virtual_s=50.0, faults=6, operations=0),
     "moving_volumes": Plan(scenario="moving_volumes", nodes=3, virtual_s=100.0, faults=8, operations=0),
+    "rebalancing": Plan(scenario="rebalancing", nodes=4, virtual_s=70.0, faults=8, operations=30, users=1),
     "slow_restarts": Plan(scenario="slow_restarts", nodes=3, virtual_s=180.0, faults=0, operations=0),
     "late_returns": Plan(scenario="late_returns", nodes=3, virtual_s=240.0, faults=6, operations=0),
     "mass_loss": Plan(scenario="mass_loss", nodes=12, faults=0, operations=60),

@@ -9,6 +9,7 @@ from gossip import Status
 from tests.sim.csi import left_over, waiting_for_a_free_volume
 from tests.sim.dependencies import waiting_for_nothing
 from tests.sim.quotas import waiting_in_vain
+from tests.sim.rebalancing import unfinished_moves
 
 #: no policy of the jobs here says that anything waits for longer.
 WAIT_MAX_NS = 600 * 10**9
@@ -34,7 +35,7 @@ def unrest(state, nodes, day_ns):
         if e.status == EvalStatus.PENDING and e.wait_until_ns - state.time_ns > WAIT_MAX_NS
     ]
     found += _of_times(state, day_ns) + waiting_in_vain(state) + waiting_for_nothing(state)
-    found += left_over(state, nodes) + waiting_for_a_free_volume(state)
+    found += left_over(state, nodes) + waiting_for_a_free_volume(state) + unfinished_moves(state)
     blocked = {(e.namespace, e.job_id): e for e in state.evals() if e.status == EvalStatus.BLOCKED}
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))

@@ -27,6 +27,7 @@ from tests.sim.jobs import make_checked, make_job
 from tests.sim.moves import moving_volumes
 from tests.sim.multiregion import multiregion
 from tests.sim.quotas import quotas
+from tests.sim.rebalancing import rebalancing
 from tests.sim.restarts import late_returns, slow_restarts
 from tests.sim.tokens import tokens
 
@@ -357,6 +358,7 @@ SCENARIOS = {
         quotas,
         csi_volumes,
         moving_volumes,
+        rebalancing,
         tokens,
         slow_restarts,
         late_returns,

@@ -16,6 +16,7 @@ from daemon.cli.framework import command, json_option, option, settings_of, verb
 from daemon.cli.settings import Settings
 from daemon.cli.text import many
 from daemon.model.errors import InvalidInput
+from daemon.model.rebalance import GOALS
 
 if TYPE_CHECKING:
     from daemon.model.job import Job
@@ -48,6 +49,12 @@ encamp simulate -lose meta.rack=r1"""
     help="Simulate the loss of a node (its name) or of several (meta.rack=r1). Can be repeated.",
 )
 @option(
+    "-rebalance",
+    multiple=True,
+    type=click.Choice(GOALS),
+    help="Finally, show the plan of `operator rebalance` with this goal. Can be repeated.",
+)
+@option(
     "-by",
     metavar="KEY",
     help="Draw one bar for each node, datacenter or other key, for example meta.rack.",
@@ -69,6 +76,7 @@ def simulate(
     files: tuple[str, ...],
     fleet: str | None,
     lose: tuple[str, ...],
+    rebalance: tuple[str, ...],
     by: str | None,
     seed: int,
     variables: tuple[str, ...],
@@ -90,12 +98,12 @@ def simulate(
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    if not files and not lose:
-        raise InvalidInput("there is nothing to simulate: specify job files, -lose, or both")
+    if not (files or lose or rebalance):
+        raise InvalidInput("there is nothing to simulate: specify job files, -lose or -rebalance")
     world, kinds = _from_file(console, fleet, seed) if fleet is not None else _live(console, settings, seed)
     jobs = _jobs(console, settings, files, variables, var_files)
     where = target_of(by) if by is not None else _by(world)
-    report = run(world, jobs, lose=lose, kinds=kinds, by=where)
+    report = run(world, jobs, lose=lose, kinds=kinds, by=where, rebalance=rebalance)
     if as_json:
         console.json(report)
     else:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from textwrap import wrap
 
 from daemon.cli.text import Cell, Report, Spans, Styled, clean, many, table, title
+from daemon.cli.views import rebalance
 from daemon.cli.views.plan import group_words
 from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed, NodeUse
 from daemon.simulate.report import Report as Outcome
@@ -27,6 +28,8 @@ def report(answer: Outcome, by: str, *, verbose: bool = False, blocks: bool = Tr
     lines += occupancy(answer.usage, blocks=blocks)
     if answer.loss is not None:
         lines += ["", *_loss(answer.loss, by, verbose, blocks)]
+    if answer.rebalance is not None:
+        lines += ["", title("Rebalance"), *rebalance.plan(answer.rebalance, verbose=verbose)]
     lines += ["", _verdict(answer)]
     return lines
 

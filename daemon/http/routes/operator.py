@@ -16,6 +16,7 @@ from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.errors import Conflict
+from daemon.model.rebalance import RebalancePlan
 from daemon.model.scheduler_config import BINPACK, SchedulerConfig
 from daemon.model.server import ServerHealth
 from daemon.nomad_json.operator import UNWRITTEN_INDEX, health_json, peer_json, root_key_json
@@ -35,6 +36,17 @@ serve(api.KEY_ADD, summary="Enroll the public `Key` of another operator, under a
 serve(
     api.KEY_REVOKE, summary="Revoke a key, and close its connections.", answer="key", missing="key not found"
 )
+serve(api.REBALANCE_GET, summary="The progress of the current or last rebalance, and the automatic setting.")
+serve(api.REBALANCE_START, summary="Carry out `Moves`, each with an `AllocID` and a `NodeID`.")
+serve(api.REBALANCE_CANCEL, summary="Cancel the running rebalance.")
+serve(api.REBALANCE_SET_AUTO, summary="Set the `MovesPerHour` of automatic rebalancing; 0 turns it off.")
+
+
+@route(api.REBALANCE_PLAN)
+async def rebalance_plan(exchange: Exchange) -> RebalancePlan:
+    """Plan at most `MaxMoves` moves for the `Goals` repair, even or pack."""
+    request = exchange.request(api.REBALANCE_PLAN)
+    return (await exchange.client.call(api.REBALANCE_PLAN, request, timeout_s=api.REBALANCE_PLAN_S)).plan
 
 
 @route(api.SYSTEM_GC)

@@ -39,6 +39,7 @@ from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
+from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
@@ -117,6 +118,7 @@ def endpoints(parts: Parts) -> list[object]:
         OperatorEndpoints(context, leader),
         PolicyEndpoints(context),
         QuotaEndpoints(context),
+        RebalanceEndpoints(context, leader),
         RoleEndpoints(context),
         ScalingEndpoints(context, leader),
         ScalingPolicyEndpoints(context, leader),

@@ -17,6 +17,7 @@ from daemon.state.apply import (  # noqa: F401
     nodes,
     plan,
     quotas,
+    rebalance,
     resources,
     restore,
     rollouts,

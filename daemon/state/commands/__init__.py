@@ -25,6 +25,7 @@ from daemon.state.commands.keys import *
 from daemon.state.commands.nodes import *
 from daemon.state.commands.plans import *
 from daemon.state.commands.quotas import *
+from daemon.state.commands.rebalance import *
 from daemon.state.commands.resources import PLAIN_COMMANDS as PLAIN_COMMANDS
 from daemon.state.commands.scopes import *
 from daemon.state.commands.variables import *

@@ -27,6 +27,7 @@ WORKLOADS = (
     "mesh",
     "apply",
     "volumes",
+    "rebalance",
     "templates",
     "list",
     "growth",

@@ -237,6 +237,11 @@ Quota.ListQuotaSpecs                self:read                    operator reader
 Quota.ListQuotaUsages               self:read                    operator reader
 Quota.UpsertQuotaSpec               quota:write                  operator
 Raft.Snapshot                       -
+Rebalance.Cancel                    cluster:manage               operator
+Rebalance.Get                       cluster:manage               operator
+Rebalance.Plan                      cluster:manage               operator
+Rebalance.SetAuto                   cluster:manage               operator
+Rebalance.Start                     cluster:manage               operator
 Region.AcceptAuthority              cluster:manage               operator
 Region.Ask                          -
 Region.List                         status:read                  operator reader http

@@ -29,6 +29,7 @@ LEAST = {
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
+        Rebalance.Cancel Rebalance.Get Rebalance.Plan Rebalance.SetAuto Rebalance.Start
         Namespace.DeleteNamespace Namespace.UpsertNamespace Region.AcceptAuthority
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke

@@ -1,0 +1,1 @@
+"""Plans the moves of `operator rebalance`."""

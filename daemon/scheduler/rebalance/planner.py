@@ -1,0 +1,276 @@
+"""Plans a rebalance: (state, goals) -> moves. Pure.
+
+Theory: a local search on the fleet's columns. A node's load is the larger of its reserved shares of CPU and memory.
+Each move strictly improves its goal and worsens no earlier one, in the order constraints, spreads, load. So the search
+ends, in a state from which a second search finds no move. Looking for a node costs a few vector operations. Most
+allocations need none, because a search for an equal one has shown that no node is good enough. Moves can make that
+knowledge stale, so the passes are repeated until one moves nothing.
+"""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections import Counter
+from collections.abc import Collection, Hashable
+
+import numpy as np
+
+from daemon.fleet.columns import Ints, Mask, true_rows
+from daemon.fleet.tracker import FleetTracker
+from daemon.model.rebalance import EVEN, MOVES_MAX, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
+from daemon.scheduler.rank.score import Floats
+from daemon.scheduler.rank.spread import SpreadBlock
+from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
+from daemon.scheduler.rebalance.movable import SYSTEM, live_by_group, movable
+from daemon.scheduler.working import Working
+from daemon.state.state import State
+
+#: automatic rebalancing ignores smaller differences of load.
+AUTO_TOLERANCE = 0.1
+#: bounds the time of one plan.
+SEARCHES_MAX = 200_000
+
+
+def plan_rebalance(
+    state: State,
+    goals: Collection[str],
+    now_ns: int,
+    max_moves: int = MOVES_MAX,
+    *,
+    is_automatic: bool = False,
+) -> RebalancePlan:
+    """The moves that reach the goals."""
+    planner = _Planner(state, max_moves, packs=PACK in goals)
+    planner.read(now_ns, is_automatic=is_automatic)
+    steps = -1
+    while steps < planner.steps and not planner.is_partial:
+        steps = planner.steps
+        planner.least.clear()
+        if REPAIR in goals:
+            planner.repair()
+        if EVEN in goals:
+            planner.even(AUTO_TOLERANCE if is_automatic else 0.0)
+        if PACK in goals:
+            planner.pack()
+    return planner.result()
+
+
+class _Planner:
+    """The cluster as it will be after the moves so far."""
+
+    def __init__(self, state: State, max_moves: int, *, packs: bool) -> None:
+        tracker = FleetTracker()
+        blocks, allocs = state.alloc_holdings()
+        tracker.rebuild(state.index, state.nodes(), allocs, blocks)
+        self.state, self.max_moves, self.packs = state, max_moves, packs
+        fleet = self.fleet = tracker.fleet
+        self.working = Working(fleet, ())
+        self.rows: list[int] = true_rows(fleet.ready).tolist()
+        self.used: Ints = fleet.wanted.copy()
+        #: in the order of `Group.ask`.
+        self.free: Ints = np.vstack((fleet.capacity - self.used, fleet.free_dynamic))
+        self.scale: Floats = 1.0 / np.maximum(fleet.capacity[:2], 1)
+        self.load: Floats = (self.used[:2] * self.scale).max(axis=0)
+        self.port_free: dict[int, Mask] = {}
+        #: row -> id -> group, of the allocations that may move.
+        self.on: dict[int, dict[str, Group]] = {row: {} for row in self.rows}
+        #: for each row, the allocations that are not of system jobs.
+        self.work: Ints = self.used[3].copy()
+        #: id -> (original row, new row, reason, group).
+        self.moves: dict[str, tuple[int, int, str, Group]] = {}
+        #: `Group.key` -> the lowest load that a node would have with such an allocation; infinite: none has room.
+        self.least: dict[Hashable, float] = {}
+        self.staying: Counter[str] = Counter()
+        self.steps = self.searches = self.unrepaired = 0
+        self.is_partial = False
+
+    def read(self, now_ns: int, *, is_automatic: bool) -> None:
+        """Find the allocations that may move."""
+        row_of = self.fleet.row_of
+        for job in sorted(self.state.jobs(), key=lambda job: job.key):
+            live = live_by_group(self.state, job)
+            rows = {name: [row_of[each.node_id] for each in allocs] for name, allocs in live.items()}
+            shared: dict[str, Tally] = {}
+            for name, allocs in live.items():
+                found = movable(self.state, job, allocs, now_ns, is_automatic=is_automatic)
+                self.staying[found.reason] += len(allocs) - len(found.allocs)
+                if found.reason == SYSTEM:
+                    np.subtract.at(self.work, rows[name], 1)
+                if found.allocs and (spec := job.group(name)) is not None:
+                    group = Group(job, spec, self.working, rows, shared)
+                    for alloc in found.allocs:
+                        if (here := self.on.get(row_of[alloc.node_id])) is not None:
+                            here[alloc.id] = group
+                        else:
+                            self.staying["ineligible node"] += 1
+
+    def repair(self) -> None:
+        """Move what breaks a constraint, or improves a spread."""
+        self.unrepaired = 0
+        for source in self.rows:
+            for id_, group in list(self.on[source].items()):
+                if reason := group.violation(source):
+                    target = self._search(group, source)
+                    if target < 0 and not self.is_partial:
+                        target = self._best(group, source, self._loads(group, group.mask), may_gather=True)
+                    self.unrepaired += target < 0 and not self.is_partial
+                elif group.spreads:
+                    found = (self._search(group, source, improved=each) for each in group.improvable(source))
+                    reason, target = "spread", next((row for row in found if row >= 0), -1)
+                else:
+                    continue
+                if target >= 0 and self._allows(1):
+                    self._shift(group, source, target)
+                    self._record(id_, source, target, reason)
+
+    def even(self, tolerance: float) -> None:
+        """Relieve the fullest node, as long as another would still be less loaded with one of its allocations."""
+        heap = [(-self.load.item(row), row) for row in self.rows]
+        heapq.heapify(heap)
+        while heap and not self.is_partial:
+            _, source = heapq.heappop(heap)
+            below = self.load.item(source) - tolerance - EPSILON
+            for id_, group in self._candidates(source, below):
+                if (target := self._search(group, source, below)) >= 0 and self._allows(1):
+                    self._shift(group, source, target)
+                    self._record(id_, source, target, EVEN)
+                    heapq.heappush(heap, (-self.load.item(source), source))
+                    break
+
+    def _candidates(self, source: int, below: float) -> list[tuple[str, Group]]:
+        """First the size that brings this node or the emptiest one to the mean, because that saves moves."""
+        distinct = {group: id_ for id_, group in self.on[source].items()}
+        found = [
+            (id_, group) for group, id_ in distinct.items() if self.least.get(group.key(source), 0) < below
+        ]
+        if len(found) > 1:
+            loads = self.load[found[0][1].mask]
+            mean = loads.mean() if len(loads) else 0.0
+            wanted = float(min(self.load[source] - mean, mean - loads.min(initial=mean)))
+            cpu, memory = self.scale[:, source].tolist()
+
+            def rank(each: tuple[str, Group]) -> tuple[bool, float, int]:
+                id_, group = each
+                size = max(group.ask[0] * cpu, group.ask[1] * memory)
+                return id_ not in self.moves, abs(size - wanted), -group.hosts.counts[source]
+
+            found.sort(key=rank)
+        return found
+
+    def pack(self) -> None:
+        """Empty nodes completely or not at all, first those that need the fewest moves."""
+        for source in sorted(self.rows, key=lambda row: (self.work.item(row), self.load.item(row))):
+            here = self.on[source]
+            if not here or len(here) < self.work[source] or self.is_partial:
+                continue
+            others = (self.work > 0) & self.fleet.ready
+            others[source] = False
+            asks = np.array([group.ask for group in here.values()])
+            others &= (self.free >= asks.min(axis=0)[:, None]).all(axis=0)
+            if (self.free[:3, others].sum(axis=1) >= asks.sum(axis=0)[:3]).all():
+                self._empty(source, others)
+
+    def _empty(self, source: int, others: Mask) -> None:
+        here, placed = self.on[source], {}
+        for id_, group in sorted(here.items(), key=lambda each: (-sum(each[1].ask[:2]), each[1].name)):
+            if (
+                target := self._best(group, source, self._loads(group, group.preferred(source) & others))
+            ) < 0:
+                break
+            self._shift(group, source, target)
+            placed[id_] = target
+        is_empty = len(placed) == len(here) and self._allows(len(placed))
+        for id_, target in placed.items():
+            if is_empty:
+                self._record(id_, source, target, PACK)
+            else:
+                self._shift(here[id_], target, source)
+
+    def _search(
+        self, group: Group, source: int, below: float = math.inf, improved: SpreadBlock | None = None
+    ) -> int:
+        """The best of the preferred rows, if its load stays below the limit; else -1."""
+        key = group.key(source, improved)
+        if self.is_partial or self.least.get(key, 0) >= below:
+            return -1
+        loads = self._loads(group, group.preferred(source, improved))
+        self.least[key] = float(loads.min())
+        target = self._best(group, source, loads)
+        return target if target >= 0 and loads[target] < below else -1
+
+    def _loads(self, group: Group, mask: Mask) -> Floats:
+        """The load of each row plus the size of the allocation there; infinite where it does not fit."""
+        self.searches += 1
+        self.is_partial |= self.searches >= SEARCHES_MAX
+        for free, amount in zip(self.free, group.ask, strict=True):
+            mask = mask & (free >= amount)
+        for port in group.ports:
+            if port not in self.port_free:
+                self.port_free[port] = np.ones(self.fleet.length, dtype=np.bool_)
+                self.port_free[port][self.working.rows_with_port(port)] = False
+            mask &= self.port_free[port]
+        size = np.maximum(group.ask[0] * self.scale[0], group.ask[1] * self.scale[1])
+        return np.where(mask, self.load + size, math.inf)
+
+    def _best(self, group: Group, source: int, loads: Floats, *, may_gather: bool = False) -> int:
+        for rows in group.forbidden(source, may_gather=may_gather):
+            loads[rows] = math.inf
+        row = int(np.where(loads < math.inf, loads, -1).argmax() if self.packs else loads.argmin())
+        return row if loads[row] < math.inf else -1
+
+    def _allows(self, more: int) -> bool:
+        self.is_partial |= len(self.moves) + more > self.max_moves
+        return not self.is_partial
+
+    def _shift(self, group: Group, source: int, target: int) -> None:
+        group.move(source, target)
+        for row, sign in ((source, -1), (target, 1)):
+            ask = np.multiply(group.ask, sign)
+            self.used[:, row] += ask[:4]
+            self.free[:, row] -= ask
+            self.work[row] += sign
+            self.load[row] = (self.used[:2, row] * self.scale[:, row]).max()
+            for port in group.ports:
+                self.port_free[port][row] = sign < 0
+
+    def _record(self, id_: str, source: int, target: int, reason: str) -> None:
+        """An allocation that the search moves twice goes directly to its last node."""
+        self.steps += 1
+        group = self.on[target][id_] = self.on[source].pop(id_)
+        origin, _, reason, _ = self.moves.pop(id_, (source, target, reason, group))
+        if origin != target:
+            self.moves[id_] = origin, target, reason, group
+
+    def result(self) -> RebalancePlan:
+        fleet, allocs = self.fleet, self.state.allocs_by_id(list(self.moves))
+        moves = tuple(
+            PlannedMove(
+                alloc_id=alloc.id,
+                node_id=fleet.ids[target],
+                namespace=alloc.namespace,
+                name=alloc.name,
+                from_name=fleet.names[source],
+                to_name=fleet.names[target],
+                reason=reason,
+                interrupts=group.interrupts,
+            )
+            for alloc, (source, target, reason, group) in zip(allocs, self.moves.values(), strict=True)
+            if alloc is not None
+        )
+        before, after = self._percentages(fleet.wanted), self._percentages(self.used)
+        nodes = tuple(
+            NodeLoad(id=fleet.ids[row], name=fleet.names[row], before=before[row], after=after[row])
+            for row in sorted(self.rows, key=fleet.names.__getitem__)
+        )
+        self.staying["broken constraint, but no other node fits"] = self.unrepaired
+        return RebalancePlan(
+            moves=moves, nodes=nodes, staying=dict(+self.staying), is_partial=self.is_partial
+        )
+
+    def _percentages(self, used: Ints) -> list[Load]:
+        columns = np.vstack((np.rint(100 * used[:2] * self.scale), used[3])).astype(np.int64)
+        return [
+            Load(cpu_percent=cpu, memory_percent=memory, allocations=count)
+            for cpu, memory, count in columns.T.tolist()
+        ]

@@ -1,0 +1,77 @@
+"""Rebalance.*: plans, and the rebalance that is carried out."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.errors import InvalidInput
+from daemon.model.rebalance import MOVES_MAX, check_goals
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.endpoints.base import Endpoints
+from daemon.server.queries import blocking
+from daemon.state.commands import RebalanceAutoSet, RebalanceCancel, RebalanceStart
+
+
+class RebalanceEndpoints(Endpoints):
+    """Handlers of Rebalance.*."""
+
+    @handles(api.REBALANCE_PLAN)
+    async def plan(self, request: api.RebalancePlanRequest, call: Call) -> api.RebalancePlanResponse:
+        """The moves that would reach the goals."""
+        check_goals(request.goals)
+        _check_count(request.max_moves, 1)
+        index = self._context.state.index
+        return api.RebalancePlanResponse(
+            index=index, plan=await self._leader().rebalance.plan(request.goals, request.max_moves)
+        )
+
+    @handles(api.REBALANCE_START)
+    async def start(self, request: api.RebalanceStartRequest, call: Call) -> api.Empty:
+        """Store the moves."""
+        moves = request.moves
+        _check_count(len(moves), 1)
+        if len({each.alloc_id for each in moves if each.node_id}) < len(moves):
+            raise InvalidInput("each move needs a node, and an allocation can move only once")
+        changes = await self._context.propose(
+            RebalanceStart(time_ns=self._context.clock.now_ns(), moves=moves)
+        )
+        return api.Empty(index=changes.index)
+
+    @handles(api.REBALANCE_GET)
+    async def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
+        """The progress, and the automatic setting."""
+        from daemon.server.rebalance.rules import pause, setting
+
+        state = self._context.state
+
+        def read() -> api.RebalanceResponse:
+            row, moves_per_hour = state.table("rebalance").get(""), setting(state).moves_per_hour
+            return api.RebalanceResponse(
+                index=max(1, state.table_index("rebalance")),
+                rebalance=row and replace(row, moves=()),
+                moves_per_hour=moves_per_hour,
+                paused=pause(state, self._context.clock.now_ns()) if moves_per_hour else "",
+            )
+
+        return await blocking(self._context, request, read, "rebalance")
+
+    @handles(api.REBALANCE_CANCEL)
+    async def cancel(self, request: api.Write, call: Call) -> api.Empty:
+        """Cancel the running rebalance."""
+        changes = await self._context.propose(RebalanceCancel(time_ns=self._context.clock.now_ns()))
+        return api.Empty(index=changes.index)
+
+    @handles(api.REBALANCE_SET_AUTO)
+    async def set_auto(self, request: api.RebalanceAutoRequest, call: Call) -> api.Empty:
+        """Turn automatic rebalancing on or off."""
+        _check_count(request.moves_per_hour, 0)
+        command = RebalanceAutoSet(
+            time_ns=self._context.clock.now_ns(), moves_per_hour=request.moves_per_hour
+        )
+        return api.Empty(index=(await self._context.propose(command)).index)
+
+
+def _check_count(moves: int, least: int) -> None:
+    if not least <= moves <= MOVES_MAX:
+        raise InvalidInput(f"the number of moves must be from {least} to {MOVES_MAX}, not {moves}")

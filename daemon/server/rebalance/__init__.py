@@ -1,0 +1,1 @@
+"""Carries out a rebalance: the rules, and the controller that applies them."""
