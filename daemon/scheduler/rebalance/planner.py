@@ -79,6 +79,7 @@ class _Planner:
         self.work: Ints = self.used[3].copy()
         #: id -> (original row, new row, reason, group).
         self.moves: dict[str, tuple[int, int, str, Group]] = {}
+        self.left: set[int] = set()
         #: `Group.key` -> the lowest load that a node would have with such an allocation; infinite: none has room.
         self.least: dict[Hashable, float] = {}
         self.staying: Counter[str] = Counter()
@@ -238,7 +239,11 @@ class _Planner:
         """An allocation that the search moves twice goes directly to its last node."""
         self.steps += 1
         group = self.on[target][id_] = self.on[source].pop(id_)
-        origin, _, reason, _ = self.moves.pop(id_, (source, target, reason, group))
+        origin, _, reason, _ = self.moves.get(id_, (source, target, reason, group))
+        self.left.add(origin)
+        if target in self.left:
+            # it may need the room of later moves. Otherwise it keeps its turn, because they may need its room
+            self.moves.pop(id_, None)
         if origin != target:
             self.moves[id_] = origin, target, reason, group
 

@@ -135,6 +135,10 @@ class NodeEndpoints:
                 self._check_moves(node, spec, call)
         elif request.mark_eligible:
             evaluations = evals.for_system_jobs(self._context, node)
+        staying = marked_but_not_moved(self._context.state, node) if drain is None else ()
+        if staying:
+            # stops the replacements that were started first
+            evaluations = evals.for_node(self._context, node)
         changes = await self._context.propose(
             NodeDrain(
                 time_ns=self._context.clock.now_ns(),
@@ -143,7 +147,7 @@ class NodeEndpoints:
                 mark_eligible=request.mark_eligible,
                 meta=request.meta,
                 evaluations=evaluations,
-                staying=marked_but_not_moved(self._context.state, node) if drain is None else (),
+                staying=staying,
             )
         )
         return api.NodeDrainResponse(

@@ -19,6 +19,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, VersionTag
 from daemon.model.key import EnrolledKey
 from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent, NodeQuarantine
+from daemon.model.rebalance import Rebalance
 from daemon.model.scaling import ScalingEvent
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskEvent, TaskState
@@ -41,6 +42,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     Node: ("status_updated_at_ns", "pardoned_at_ns", "released_at_ns"),
     NodeEvent: ("timestamp_ns",),
     NodeQuarantine: ("since_ns",),
+    Rebalance: ("modify_time_ns",),
     RescheduleEvent: ("reschedule_time_ns",),
     RootKey: ("create_time_ns", "signs_from_ns"),
     ScalingEvent: ("time_ns",),
