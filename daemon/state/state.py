@@ -358,6 +358,10 @@ class State:
         """A job's allocations, each created as it is read. `brief`: running ones come without their task states."""
         return self._tables.allocs.by_job((namespace, job_id), brief)
 
+    def alloc_outlines(self, namespace: str, job_id: str) -> Iterator[Allocation]:
+        """A job's allocations. Do not use their names and ports, nor what nodes report besides status and health."""
+        return self._tables.allocs.outlines((namespace, job_id))
+
     def allocs_by_node(self, node_id: str) -> Iterator[Allocation]:
         """A node's allocations, ended ones too."""
         return self._tables.allocs.by_node(node_id)

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.timeout(600)
         "mass_loss",
         "late_returns",
         "moving_volumes",
+        "rebalancing",
     ],
 )
 def test_a_cluster_survives(name):

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import astuple
 
 from daemon.api.rebalance import RebalanceResponse
-from daemon.cli.text import Cell, Report, Styled, clean, many, pairs, section, status, table
+from daemon.cli.text import Cell, Report, Styled, clean, many, pairs, section, short, status, table
 from daemon.model.rebalance import NodeLoad, Rebalance, RebalancePlan
 
 #: rows of a table without -verbose.
@@ -19,7 +19,7 @@ def plan(found: RebalancePlan, *, verbose: bool) -> Report:
     nodes = found.nodes
     if len(nodes) > _SHOWN and not verbose:
         nodes = tuple(sorted(nodes, key=lambda each: -abs(each.after.allocations - each.before.allocations)))
-    lines = _table(("Node", "CPU", "Memory", "Allocations"), [_node(each) for each in nodes], verbose)
+    lines = _table(("ID", "Node", "CPU", "Memory", "Allocations"), [_node(each) for each in nodes], verbose)
     moves = [(each.name, each.namespace, each.from_name, each.to_name, each.reason) for each in found.moves]
     lines += section("Moves", _table(("Allocation", "Namespace", "From", "To", "Reason"), moves, verbose))
     lines += section("Allocations that cannot move", _counts(found.staying))
@@ -35,7 +35,11 @@ def plan(found: RebalancePlan, *, verbose: bool) -> Report:
 
 def _node(node: NodeLoad) -> list[str]:
     figures = zip(astuple(node.before), astuple(node.after), ("%", "%", ""), strict=True)
-    return [node.name, *(f"{old}{unit}" + f" -> {new}{unit}" * (old != new) for old, new, unit in figures)]
+    return [
+        short(node.id),
+        node.name,
+        *(f"{old}{unit}" + f" -> {new}{unit}" * (old != new) for old, new, unit in figures),
+    ]
 
 
 def _table(header: Sequence[str], rows: Sequence[Sequence[str]], verbose: bool) -> Report:

@@ -45,7 +45,7 @@ serve(api.REBALANCE_SET_AUTO, summary="Set the `MovesPerHour` of automatic rebal
 @route(api.REBALANCE_PLAN)
 async def rebalance_plan(exchange: Exchange) -> RebalancePlan:
     """Plan at most `MaxMoves` moves for the `Goals` repair, even or pack."""
-    request = exchange.request(api.REBALANCE_PLAN)
+    request = exchange.request(api.REBALANCE_PLAN, **exchange.given())
     return (await exchange.client.call(api.REBALANCE_PLAN, request, timeout_s=api.REBALANCE_PLAN_S)).plan
 
 

@@ -71,6 +71,7 @@ class Group:
         self.spreads = [(each, Tally(each.counter_of, own)) for each in (spreads.blocks if spreads else ())]
         self.hosts = Tally(None, own)
         self._tallies = [self.hosts, *(tally for _, tally in self.spreads)]
+        self._keys: dict[Hashable, Hashable] = {}
         self._distinct = []
         for rule in distinct_rules(job, spec, working):
             codes = rule.codes if isinstance(rule, DistinctProperty) else None
@@ -82,6 +83,7 @@ class Group:
                 self._tallies.append(tally)
 
     def move(self, source: int, target: int) -> None:
+        self._keys.clear()
         for tally in self._tallies:
             tally.move(source, target)
 
@@ -127,11 +129,16 @@ class Group:
     def key(self, source: int, improved: SpreadBlock | None = None) -> Hashable:
         """Allocations with equal keys need the same, and prefer the same rows. It is far cheaper than `preferred`."""
         affinity = None if self._affinity is None else (id(self._affinity), self._affinity.item(source))
-        closed = [
-            (each, _closed(each, tally, source, must_improve=each is improved))
-            for each, tally in self.spreads
-        ]
-        return id(self.mask), self.ask, self.ports, affinity, *closed
+        if not self.spreads:
+            return id(self.mask), self.ask, self.ports, affinity
+        place = affinity, improved, *[tally.code(source) for _, tally in self.spreads]
+        if place not in self._keys:
+            closed = [
+                (each, _closed(each, tally, source, must_improve=each is improved))
+                for each, tally in self.spreads
+            ]
+            self._keys[place] = id(self.mask), self.ask, self.ports, affinity, *closed
+        return self._keys[place]
 
 
 def _closed(block: SpreadBlock, tally: Tally, source: int, *, must_improve: bool) -> frozenset[int]:

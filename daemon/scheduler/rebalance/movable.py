@@ -25,16 +25,18 @@ class Movable(NamedTuple):
 
 
 def live_by_group(state: State, job: Job) -> dict[str, list[Allocation]]:
-    """The allocations of a job that shall run."""
+    """The outlines of a job's allocations that shall run."""
     found: dict[str, list[Allocation]] = {}
-    for alloc in state.allocs_by_job(*job.key, brief=True):
+    for alloc in state.alloc_outlines(*job.key):
         if not alloc.terminal:
             found.setdefault(alloc.task_group, []).append(alloc)
     return found
 
 
-def movable(state: State, job: Job, live: list[Allocation], now_ns: int, *, is_automatic: bool) -> Movable:
-    """`live`: those of one group, at least one."""
+def movable(
+    state: State, job: Job, live: list[Allocation], absent: set[str], now_ns: int, *, is_automatic: bool
+) -> Movable:
+    """`live`: those of one group, at least one; `absent`: from `absent_nodes`."""
     if job.type != JobType.SERVICE:
         return Movable(SYSTEM if job.type == JobType.SYSTEM else "batch work")
     group, deployment = job.group(live[0].task_group), state.latest_deployment(*job.key)
@@ -46,9 +48,8 @@ def movable(state: State, job: Job, live: list[Allocation], now_ns: int, *, is_a
     ids, restarting = {each.id for each in live}, set(state.restarting(job.key, now_ns))
     healthy = tuple(
         each
-        for each in live
-        if not (each.is_leaving or each.overlaps in ids or each.id in restarting)
-        and is_serving(state, job, group, each)
+        for each in serving(state, job, group, live)
+        if not (each.is_leaving or each.overlaps in ids or each.id in restarting or each.node_id in absent)
     )
     rules = migrate_rules(group)
     keeps_one = rules.order != START_FIRST and (is_automatic or group.count > 1)
@@ -69,17 +70,30 @@ def _pinned(job: Job, group: TaskGroup) -> str:
     return next((reason for reason, applies in reasons.items() if applies), "")
 
 
-def is_serving(state: State, job: Job, group: TaskGroup, alloc: Allocation) -> bool:
-    """Health is judged only once, so its node and its checks must also be fine now."""
-    if not alloc.is_healthy and (
-        alloc.client_status != ClientStatus.RUNNING or is_unhealthy(alloc) or not is_judged(job, group, alloc)
-    ):
-        return False
-    node = state.node(alloc.node_id)
-    if node is None or node.is_absent:
-        return False
-    instances = state.services.of_alloc(alloc.id)
-    return not instances or all(each.status in ("", "passing") for each in instances)
+def absent_nodes(state: State) -> set[str]:
+    """The nodes whose allocations may only seem healthy."""
+    return {node.id for node in state.nodes() if node.is_absent}
+
+
+def serving(state: State, job: Job, group: TaskGroup, allocs: list[Allocation]) -> list[Allocation]:
+    """The healthy ones. Health is judged only once, so their checks must also pass now."""
+    found = [
+        each
+        for each in allocs
+        if each.is_healthy
+        or (
+            each.client_status == ClientStatus.RUNNING
+            and not is_unhealthy(each)
+            and is_judged(job, group, each)
+        )
+    ]
+    if not group.has_checks:
+        return found
+    return [
+        each
+        for each in found
+        if all(one.status in ("", "passing") for one in state.services.of_alloc(each.id))
+    ]
 
 
 def is_unhealthy(alloc: Allocation) -> bool:

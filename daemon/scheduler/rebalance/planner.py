@@ -22,7 +22,7 @@ from daemon.model.rebalance import EVEN, MOVES_MAX, PACK, REPAIR, Load, NodeLoad
 from daemon.scheduler.rank.score import Floats
 from daemon.scheduler.rank.spread import SpreadBlock
 from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
-from daemon.scheduler.rebalance.movable import SYSTEM, live_by_group, movable
+from daemon.scheduler.rebalance.movable import SYSTEM, absent_nodes, live_by_group, movable
 from daemon.scheduler.working import Working
 from daemon.state.state import State
 
@@ -67,16 +67,15 @@ class _Planner:
         fleet = self.fleet = tracker.fleet
         self.working = Working(fleet, ())
         self.rows: list[int] = true_rows(fleet.ready).tolist()
-        self.used: Ints = fleet.wanted.copy()
         #: in the order of `Group.ask`.
-        self.free: Ints = np.vstack((fleet.capacity - self.used, fleet.free_dynamic))
+        self.free: Ints = np.vstack((fleet.capacity - fleet.wanted, fleet.free_dynamic))
         self.scale: Floats = 1.0 / np.maximum(fleet.capacity[:2], 1)
-        self.load: Floats = (self.used[:2] * self.scale).max(axis=0)
+        self.load: Floats = (fleet.wanted[:2] * self.scale).max(axis=0)
         self.port_free: dict[int, Mask] = {}
         #: row -> id -> group, of the allocations that may move.
         self.on: dict[int, dict[str, Group]] = {row: {} for row in self.rows}
         #: for each row, the allocations that are not of system jobs.
-        self.work: Ints = self.used[3].copy()
+        self.work: Ints = fleet.wanted[3].copy()
         #: id -> (original row, new row, reason, group).
         self.moves: dict[str, tuple[int, int, str, Group]] = {}
         self.left: set[int] = set()
@@ -88,13 +87,13 @@ class _Planner:
 
     def read(self, now_ns: int, *, is_automatic: bool) -> None:
         """Find the allocations that may move."""
-        row_of = self.fleet.row_of
+        row_of, absent = self.fleet.row_of, absent_nodes(self.state)
         for job in sorted(self.state.jobs(), key=lambda job: job.key):
             live = live_by_group(self.state, job)
             rows = {name: [row_of[each.node_id] for each in allocs] for name, allocs in live.items()}
             shared: dict[str, Tally] = {}
             for name, allocs in live.items():
-                found = movable(self.state, job, allocs, now_ns, is_automatic=is_automatic)
+                found = movable(self.state, job, allocs, absent, now_ns, is_automatic=is_automatic)
                 self.staying[found.reason] += len(allocs) - len(found.allocs)
                 if found.reason == SYSTEM:
                     np.subtract.at(self.work, rows[name], 1)
@@ -132,32 +131,33 @@ class _Planner:
         while heap and not self.is_partial:
             _, source = heapq.heappop(heap)
             below = self.load.item(source) - tolerance - EPSILON
-            for id_, group in self._candidates(source, below):
+            for id_ in self._candidates(source, below):
+                group = self.on[source][id_]
                 if (target := self._search(group, source, below)) >= 0 and self._allows(1):
                     self._shift(group, source, target)
                     self._record(id_, source, target, EVEN)
                     heapq.heappush(heap, (-self.load.item(source), source))
                     break
 
-    def _candidates(self, source: int, below: float) -> list[tuple[str, Group]]:
+    def _candidates(self, source: int, below: float) -> list[str]:
         """First the size that brings this node or the emptiest one to the mean, because that saves moves."""
-        distinct = {group: id_ for id_, group in self.on[source].items()}
-        found = [
-            (id_, group) for group, id_ in distinct.items() if self.least.get(group.key(source), 0) < below
+        here = self.on[source]
+        first = next((each for each in here.values() if self.least.get(each.key(source), 0) < below), None)
+        if first is None or not len(loads := self.load[first.mask]):
+            return []
+        mean = loads.sum() / len(loads)
+        wanted = float(min(self.load[source] - mean, mean - loads.min()))
+        cpu, memory = self.scale[:, source].tolist()
+        ranked = [
+            (
+                id_ not in self.moves,
+                abs(max(each.ask[0] * cpu, each.ask[1] * memory) - wanted),
+                -each.hosts.counts[source],
+                id_,
+            )
+            for id_, each in here.items()
         ]
-        if len(found) > 1:
-            loads = self.load[found[0][1].mask]
-            mean = loads.mean() if len(loads) else 0.0
-            wanted = float(min(self.load[source] - mean, mean - loads.min(initial=mean)))
-            cpu, memory = self.scale[:, source].tolist()
-
-            def rank(each: tuple[str, Group]) -> tuple[bool, float, int]:
-                id_, group = each
-                size = max(group.ask[0] * cpu, group.ask[1] * memory)
-                return id_ not in self.moves, abs(size - wanted), -group.hosts.counts[source]
-
-            found.sort(key=rank)
-        return found
+        return [each[-1] for each in sorted(ranked)]
 
     def pack(self) -> None:
         """Empty nodes completely or not at all, first those that need the fewest moves."""
@@ -226,12 +226,11 @@ class _Planner:
 
     def _shift(self, group: Group, source: int, target: int) -> None:
         group.move(source, target)
+        capacity, free, scale = self.fleet.capacity.item, self.free.item, self.scale.item
         for row, sign in ((source, -1), (target, 1)):
-            ask = np.multiply(group.ask, sign)
-            self.used[:, row] += ask[:4]
-            self.free[:, row] -= ask
+            self.free[:, row] -= np.multiply(group.ask, sign)
             self.work[row] += sign
-            self.load[row] = (self.used[:2, row] * self.scale[:, row]).max()
+            self.load[row] = max((capacity(at, row) - free(at, row)) * scale(at, row) for at in (0, 1))
             for port in group.ports:
                 self.port_free[port][row] = sign < 0
 
@@ -263,7 +262,7 @@ class _Planner:
             for alloc, (source, target, reason, group) in zip(allocs, self.moves.values(), strict=True)
             if alloc is not None
         )
-        before, after = self._percentages(fleet.wanted), self._percentages(self.used)
+        before, after = self._percentages(fleet.wanted), self._percentages(fleet.capacity - self.free[:4])
         nodes = tuple(
             NodeLoad(id=fleet.ids[row], name=fleet.names[row], before=before[row], after=after[row])
             for row in sorted(self.rows, key=fleet.names.__getitem__)

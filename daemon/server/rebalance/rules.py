@@ -15,7 +15,14 @@ from daemon.model.enums import EvalStatus
 from daemon.model.health import health_rules
 from daemon.model.policies import HOUR, MINUTE
 from daemon.model.rebalance import CANCELED, FAILED, RUNNING, AutoRebalance, Move, Rebalance
-from daemon.scheduler.rebalance.movable import Movable, is_serving, is_unhealthy, live_by_group, movable
+from daemon.scheduler.rebalance.movable import (
+    Movable,
+    absent_nodes,
+    is_unhealthy,
+    live_by_group,
+    movable,
+    serving,
+)
 from daemon.state.state import State
 
 #: moves in progress at a time, and the moves that one step looks at.
@@ -72,7 +79,7 @@ def _outcome(state: State, old: Allocation, age_ns: int, result: Step) -> str | 
         problem = "is unhealthy"
     elif new.terminal or new.node_id != old.desired_transition.to_node:
         return CHANGED
-    elif old.client_terminal and is_serving(state, job, group, new):
+    elif old.client_terminal and serving(state, job, group, [new]):
         return ""
     elif (
         rules := health_rules(job, group, "")
@@ -98,7 +105,7 @@ def _replacement(state: State, old: Allocation) -> Allocation | None:
 
 def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
     """A move waits for earlier ones that leave its new node, because it may need their room."""
-    moves = row.moves[:WINDOW]
+    moves, absent = row.moves[:WINDOW], absent_nodes(state)
     allocs = state.allocs_by_id([each.alloc_id for each in moves])
     busy = {
         (each.namespace, each.job_id, each.task_group) for each in allocs if each and each.id in row.begun
@@ -124,7 +131,7 @@ def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
             continue
         if (key := (*job.key, alloc.task_group)) not in groups:
             live = live_by_group(state, job)[alloc.task_group]
-            groups[key] = movable(state, job, live, now_ns, is_automatic=row.is_automatic)
+            groups[key] = movable(state, job, live, absent, now_ns, is_automatic=row.is_automatic)
         found = groups[key]
         if found.at_once and any(each.id == alloc.id for each in found.allocs):
             groups[key] = found._replace(at_once=found.at_once - 1)

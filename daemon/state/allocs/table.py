@@ -109,6 +109,25 @@ class AllocTable:
         if found is not None:
             yield from self._of(found.blocks, found.rows, brief)
 
+    def outlines(self, key: JobKey) -> Iterator[Allocation]:
+        """Like `by_job`, but several times faster; see `State.alloc_outlines`."""
+        found = self._jobs.get(key) or JobAllocs()
+        for entry in map(self._block, found.blocks):
+            first = replace(self._as_placed(entry, 0), name="", node_name="")
+            codes, positions = memoryview(entry.codes).cast("I"), memoryview(entry.facts.node_rows).cast("I")
+            for row, position in enumerate(positions):
+                if (patch := self.patches.get(entry.number << ROW_BITS | row)) is not None:
+                    yield replace(
+                        first,
+                        id=entry.facts.alloc_id(row),
+                        node_id=self.codes.ids[codes[position]],
+                        client_status=patch.client_status,
+                        deployment_status=patch.deployment_status,
+                    )
+                elif (alloc := self.row_of(entry, row, brief=True)) is not None:
+                    yield alloc
+        yield from self._of((), found.rows, brief=True)
+
     def by_eval(self, eval_id: str) -> Iterator[Allocation]:
         """Allocations that an evaluation placed."""
         yield from self._of(self._eval_blocks.get(eval_id, ()), self._eval_rows.get(eval_id, {}))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
 from random import Random
 
@@ -32,7 +33,10 @@ RULES = (
 def cluster(scale: float) -> State:
     """Jobs of nine sizes are spread over the nodes; then the last 3% of the nodes join."""
     world, random = World(State()), Random(0)
-    nodes = [make_node(f"n{at}", status=NodeStatus.READY, meta={"zone": str(at % 3)}) for at in range(max(110, round(NODES * scale)))]
+    nodes = [
+        make_node(f"n{at}", status=NodeStatus.READY, meta={"zone": str(at % 3)})
+        for at in range(max(110, round(NODES * scale)))
+    ]
     first = len(nodes) * 97 // 100
     world._apply(SchedulerConfigSet(time_ns=1, config=SchedulerConfig(scheduler_algorithm="spread")))
     world.add_nodes(nodes[:first])
@@ -62,6 +66,7 @@ async def planned(state: State, goal: str) -> Figure:
         better="lower",
         includes=f"CPU time of a plan for -repair -{goal}, with the copy of the state: {state.node_count:,} nodes, "
         f"{state.alloc_count:,} allocations (aim: under 10 s)",
+        leaves_out=f"moves beyond the limit of {MOVES_MAX:,}; the task states in the copy",
         phases={"moves": len(task.result().moves), "longest stall of the loop (ms)": 1000 * stall_s},
     )
 
@@ -85,5 +90,6 @@ def compared(goal: str, cases: int) -> Figure:
 def run(scale: float) -> list[Figure]:
     """Measure."""
     state, goals = cluster(scale), ("even", "pack")
+    gc.set_threshold(10_000, 5)  # as a server does
     large = [asyncio.run(planned(state, goal)) for goal in goals]
     return large + [compared(goal, max(2, round(CASES * scale))) for goal in goals]

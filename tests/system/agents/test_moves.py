@@ -74,8 +74,7 @@ def test_a_node_that_joins_gets_its_share(make_agent):
     assert "The plan has 2 moves" in server.run("simulate", "-rebalance", "even").stdout
     unasked = server.run(*words, "-even", check=False)
     assert "4 -> 2" in unasked.stdout and "add -yes" in unasked.stderr
-    assert "2 of 2 moved" in (o := server.run(*words, "-even", "-yes", limit_s=60).stdout)
-    print(o, server.run("operator", "api", "/v1/operator/rebalance", check=False))
+    assert "2 of 2 moved" in server.run(*words, "-even", "-yes", limit_s=60).stdout
     assert [*Counter(each["NodeID"] for each in server.running("web")).values()] == [2, 2]
     assert "nothing to move" in server.run(*words, "-even").stdout
     assert "10 moves an hour" in server.run(*words, "-auto").stdout

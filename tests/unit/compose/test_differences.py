@@ -143,3 +143,15 @@ def test_a_difference_causes_a_warning(tmp_path, project, words):
 )
 def test_what_works_as_under_compose_causes_none(tmp_path, project):
     assert not read(tmp_path, project).diagnostics
+
+
+@pytest.mark.parametrize(
+    ("more", "warning"),
+    [("", ""), ("ports: ['80:80']", "the same port"), ("volumes: ['/srv:/srv']", "writable host path")],
+)
+def test_a_stateless_service_starts_first_if_two_containers_can_run(tmp_path, more, warning):
+    result = read(
+        tmp_path, one("deploy: {update_config: {order: start-first}}\nx-encamp: {stateless: true}\n" + more)
+    )
+    assert result.job.task_groups[0].update.order == ("stop-first" if warning else "start-first")
+    assert warning in render(result.warnings)

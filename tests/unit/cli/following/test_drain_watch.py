@@ -106,3 +106,11 @@ def test_a_drain_that_outlasts_its_allocations_says_what_it_waits_for():
     [line] = texts(watch, NODE, replaced, after_s=46)
     assert "Keep the machine running" in line
     assert texts(watch, NODE, replaced, after_s=47) == []
+
+
+def test_a_replacement_that_starts_first_is_not_a_lack_of_room() -> None:
+    watch = DrainWatch(is_replaced=lambda _: True)
+    texts(watch, NODE, MARKED)
+    assert texts(watch, NODE, MARKED, after_s=6)[1:] == [
+        "Waiting for a healthy replacement (start-first): web.g[0]"
+    ]

@@ -11,6 +11,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import EphemeralDisk, MigrateStrategy
 from daemon.model.rebalance import Move
 from daemon.server.rebalance.rules import NO_ROOM, budget
+from tests.support.httpkit import HttpKit
 from tests.support.movekit import START_FIRST, sized
 
 
@@ -118,3 +119,14 @@ async def test_invalid_requests(site):
             await site.call(operation, operation.request(**fields))
     with pytest.raises(Conflict):
         await site.call(api.REBALANCE_CANCEL, api.Write())
+
+
+async def test_over_http(site):
+    http, path = HttpKit(site), "/v1/operator/rebalance"
+    await grow(site, sized("web", 6))
+    plan = await http.put(f"{path}/plan", {"Goals": ["even"], "MaxMoves": 1})
+    await http.put(path, {"Moves": plan["Moves"]})
+    await site.passes()
+    await http.put(f"{path}/auto", {"MovesPerHour": 3})
+    found = await http.get(path)
+    assert (found["Rebalance"]["Moved"], found["MovesPerHour"]) == (1, 3)
