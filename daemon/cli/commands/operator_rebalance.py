@@ -43,7 +43,7 @@ encamp operator rebalance -auto -max-moves 20"""
 @verbose_option
 @json_option
 @with_session
-def rebalance(session: Session, max_moves: int | None, verbose: bool, as_json: bool, **flags: bool) -> int:
+def rebalance(session: Session, /, max_moves: int | None, verbose: bool, as_json: bool, **flags: bool) -> int:
     """Show a plan of moves, ask, and move the allocations within the limits of their `migrate` blocks.
 
     Batch work and allocations with local data never move. Without options, it shows the current or last rebalance.

@@ -93,7 +93,7 @@ def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:
                 more = [
                     at
                     for at, each in own.items()
-                    if each.placed.group.name == group.name and not each.is_leaving
+                    if each.placed.group.name == group.name and _is_listed(each, own)
                 ]
             else:
                 more = [service.name for service in group.all_services[:1]]
@@ -117,10 +117,10 @@ def _of_member(
     reserved = {alias for group in job.task_groups for alias in aliases(group)}
     names: dict[str, tuple[str, ...]] = dict.fromkeys(sorted(reserved), ())
     internal: set[str] = set()
-    for at, runner in (pair for runners in jobs for pair in runners.items()):
+    for runners, at, runner in ((each, *pair) for each in jobs for pair in each.items()):
         if runner.placed.job.namespace == job.namespace:
             internal.update(each.name for each in _segments(runner.placed.group) if each.internal)
-            for alias in () if runner.is_leaving else aliases(runner.placed.group):
+            for alias in aliases(runner.placed.group) if _is_listed(runner, runners) else ():
                 if at in own or alias not in reserved:
                     names[alias] = (*names.get(alias, ()), at)
     return JobAliases(
@@ -131,6 +131,13 @@ def _of_member(
         names=names,
         is_internal=joined <= internal,
     )
+
+
+def _is_listed(runner: AllocRunner, of_job: Mapping[str, AllocRunner]) -> bool:
+    """With start-first, the names lead to the old allocation until its replacement has taken over."""
+    old = runner.placed.alloc.overlaps
+    waits = old and any(each.placed.alloc.id == old and not each.is_leaving for each in of_job.values())
+    return not (waits or runner.is_leaving)
 
 
 def _newest(own: Mapping[str, AllocRunner]) -> Job:

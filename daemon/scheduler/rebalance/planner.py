@@ -15,11 +15,11 @@ from collections import Counter
 from collections.abc import Collection, Hashable
 
 import numpy as np
+from numpy.typing import NDArray
 
 from daemon.fleet.columns import Ints, Mask, true_rows
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.rebalance import EVEN, MOVES_MAX, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
-from daemon.scheduler.rank.score import Floats
 from daemon.scheduler.rank.spread import SpreadBlock
 from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
 from daemon.scheduler.rebalance.movable import SYSTEM, absent_nodes, live_by_group, movable
@@ -69,8 +69,8 @@ class _Planner:
         self.rows: list[int] = true_rows(fleet.ready).tolist()
         #: in the order of `Group.ask`.
         self.free: Ints = np.vstack((fleet.capacity - fleet.wanted, fleet.free_dynamic))
-        self.scale: Floats = 1.0 / np.maximum(fleet.capacity[:2], 1)
-        self.load: Floats = (fleet.wanted[:2] * self.scale).max(axis=0)
+        self.scale = 1.0 / np.maximum(fleet.capacity[:2], 1)
+        self.load = (fleet.wanted[:2] * self.scale).max(axis=0)
         self.port_free: dict[int, Mask] = {}
         #: row -> id -> group, of the allocations that may move.
         self.on: dict[int, dict[str, Group]] = {row: {} for row in self.rows}
@@ -200,7 +200,7 @@ class _Planner:
         target = self._best(group, source, loads)
         return target if target >= 0 and loads[target] < below else -1
 
-    def _loads(self, group: Group, mask: Mask) -> Floats:
+    def _loads(self, group: Group, mask: Mask) -> NDArray[np.float64]:
         """The load of each row plus the size of the allocation there; infinite where it does not fit."""
         self.searches += 1
         self.is_partial |= self.searches >= SEARCHES_MAX
@@ -214,7 +214,9 @@ class _Planner:
         size = np.maximum(group.ask[0] * self.scale[0], group.ask[1] * self.scale[1])
         return np.where(mask, self.load + size, math.inf)
 
-    def _best(self, group: Group, source: int, loads: Floats, *, may_gather: bool = False) -> int:
+    def _best(
+        self, group: Group, source: int, loads: NDArray[np.float64], *, may_gather: bool = False
+    ) -> int:
         for rows in group.forbidden(source, may_gather=may_gather):
             loads[rows] = math.inf
         row = int(np.where(loads < math.inf, loads, -1).argmax() if self.packs else loads.argmin())
