@@ -81,6 +81,10 @@ class Group:
             self._distinct.append((rule, tally))
             if tally not in self._tallies:
                 self._tallies.append(tally)
+        #: False: `violation` finds nothing, now or after any move.
+        self.may_violate = not self.mask[own].all() or any(
+            -1 in tally.counts or max(tally.counts.values()) > rule.allowed for rule, tally in self._distinct
+        )
 
     def move(self, source: int, target: int) -> None:
         self._keys.clear()

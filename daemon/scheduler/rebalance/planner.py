@@ -13,6 +13,7 @@ import heapq
 import math
 from collections import Counter
 from collections.abc import Collection, Hashable
+from functools import lru_cache
 
 import numpy as np
 from numpy.typing import NDArray
@@ -69,8 +70,9 @@ class _Planner:
         self.rows: list[int] = true_rows(fleet.ready).tolist()
         #: in the order of `Group.ask`.
         self.free: Ints = np.vstack((fleet.capacity - fleet.wanted, fleet.free_dynamic))
-        self.scale = 1.0 / np.maximum(fleet.capacity[:2], 1)
+        scale = self.scale = 1.0 / np.maximum(fleet.capacity[:2], 1)
         self.load = (fleet.wanted[:2] * self.scale).max(axis=0)
+        self.sizes = lru_cache(256)(lambda cpu, memory: np.maximum(cpu * scale[0], memory * scale[1]))
         self.port_free: dict[int, Mask] = {}
         #: row -> id -> group, of the allocations that may move.
         self.on: dict[int, dict[str, Group]] = {row: {} for row in self.rows}
@@ -110,7 +112,7 @@ class _Planner:
         self.unrepaired = 0
         for source in self.rows:
             for id_, group in list(self.on[source].items()):
-                if reason := group.violation(source):
+                if group.may_violate and (reason := group.violation(source)):
                     target = self._search(group, source)
                     if target < 0 and not self.is_partial:
                         target = self._best(group, source, self._loads(group, group.mask), may_gather=True)
@@ -211,8 +213,9 @@ class _Planner:
                 self.port_free[port] = np.ones(self.fleet.length, dtype=np.bool_)
                 self.port_free[port][self.working.rows_with_port(port)] = False
             mask &= self.port_free[port]
-        size = np.maximum(group.ask[0] * self.scale[0], group.ask[1] * self.scale[1])
-        return np.where(mask, self.load + size, math.inf)
+        loads: NDArray[np.float64] = self.load + self.sizes(*group.ask[:2])
+        loads[~mask] = math.inf
+        return loads
 
     def _best(
         self, group: Group, source: int, loads: NDArray[np.float64], *, may_gather: bool = False

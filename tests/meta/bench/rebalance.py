@@ -57,7 +57,7 @@ async def planned(state: State, goal: str) -> Figure:
     task = asyncio.ensure_future(controller.plan(("repair", goal), MOVES_MAX))
     while not task.done():
         before_s = time.process_time()
-        await asyncio.sleep(0.001)
+        await asyncio.sleep(0.02)
         stall_s = max(stall_s, time.process_time() - before_s)
     return Figure(
         name=f"rebalance.{goal}",
