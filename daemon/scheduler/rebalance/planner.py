@@ -54,6 +54,8 @@ def plan_rebalance(
             planner.even(AUTO_TOLERANCE if is_automatic else 0.0)
         if PACK in goals:
             planner.pack()
+    if planner.steps > len(planner.moves):
+        planner.reorder()
     return planner.result()
 
 
@@ -80,7 +82,6 @@ class _Planner:
         self.work: Ints = fleet.wanted[3].copy()
         #: id -> (original row, new row, reason, group).
         self.moves: dict[str, tuple[int, int, str, Group]] = {}
-        self.left: set[int] = set()
         #: `Group.key` -> the lowest load that a node would have with such an allocation; infinite: none has room.
         self.least: dict[Hashable, float] = {}
         self.staying: Counter[str] = Counter()
@@ -243,13 +244,29 @@ class _Planner:
         """An allocation that the search moves twice goes directly to its last node."""
         self.steps += 1
         group = self.on[target][id_] = self.on[source].pop(id_)
-        origin, _, reason, _ = self.moves.get(id_, (source, target, reason, group))
-        self.left.add(origin)
-        if target in self.left:
-            # it may need the room of later moves. Otherwise it keeps its turn, because they may need its room
-            self.moves.pop(id_, None)
+        origin, _, reason, _ = self.moves.pop(id_, (source, target, reason, group))
         if origin != target:
             self.moves[id_] = origin, target, reason, group
+
+    def reorder(self) -> None:
+        """Find an order in which each move fits, after some were merged. Those that wait for each other are dropped."""
+        waiting, self.moves, before = self.moves, {}, -1
+        for source, target, _, group in waiting.values():
+            self._shift(group, target, source)
+        for port, is_free in self.port_free.items():
+            is_free[:] = True
+            is_free[self.working.rows_with_port(port)] = False
+        while before < (before := len(self.moves)):
+            for id_, (source, target, _, group) in list(waiting.items()):
+                closed = group.forbidden(source, may_gather=True)
+                if (
+                    (self.free[:, target] >= group.ask).all()
+                    and all(self.port_free[port][target] for port in group.ports)
+                    and not any(target in each if isinstance(each, list) else each[target] for each in closed)
+                ):
+                    self._shift(group, source, target)
+                    self.moves[id_] = waiting.pop(id_)
+        self.is_partial |= bool(waiting)
 
     def result(self) -> RebalancePlan:
         fleet, allocs = self.fleet, self.state.allocs_by_id(list(self.moves))

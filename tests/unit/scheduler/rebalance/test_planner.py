@@ -33,7 +33,8 @@ def rebalanced(world, *goals):
     plan = plan_rebalance(world.state, goals, 1)
     carry_out(world, plan)
     again = plan_rebalance(world.state, goals, 1)
-    assert not again.moves and [each.before for each in again.nodes] == [each.after for each in plan.nodes]
+    assert plan.is_partial or not again.moves
+    assert [each.before for each in again.nodes] == [each.after for each in plan.nodes]
     return plan
 
 
