@@ -30,6 +30,7 @@ _ADDRESSES_MAX, _CHECK_S, _REQUEST_S, _ORDER_S = 8, 4, 20, 90
 def _addresses(host: str, resolver: str) -> list[str]:
     if not resolver:
         return sorted({str(each[4][0]) for each in socket.getaddrinfo(host, 80)})
+    import dns
     import dns.resolver
 
     server = urlsplit(f"//{resolver}")

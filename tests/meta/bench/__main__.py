@@ -29,6 +29,7 @@ WORKLOADS = (
     "apply",
     "autoscaling",
     "volumes",
+    "rebalance",
     "templates",
     "list",
     "growth",

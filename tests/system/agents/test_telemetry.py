@@ -59,6 +59,7 @@ def metrics(agent: Agent) -> set[str]:
 def test_all_metrics_of_the_table_are_there(agent: Agent) -> None:
     # this agent has no sidecar (see test_mesh.py), no loop that has failed, no TLS, and no failures or launches
     absent = ("encamp_connect_", "encamp_node_loop_failures_total", "encamp_certificate_", "encamp_job_la")
+    absent += ("encamp_route_",)  # see test_ingress.py
     assert metrics(agent) == {name for name in METRICS if not name.startswith(absent)}
 
 

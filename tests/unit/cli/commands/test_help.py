@@ -73,7 +73,7 @@ def test_messages_name_pages_that_are_there():
 
 
 def test_words_lead_to_their_page(capsys):
-    same = {each: each for each in ("upgrade", "install", "alerts", "https", "logs")}
+    same = {each: each for each in ("upgrade", "install", "alerts", "https", "autoscaling", "logs")}
     for word, topic in (
         same | {"backup": "backups", "secrets": "variables", "cron": "launched-jobs", "service": "systemd"}
     ).items():
