@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from daemon.api.resource import PlainResource, label_of
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.cli.text import clean, size, span, status
+from daemon.cli.text import clean, size, span
 from daemon.cli.views.alerts import STYLES
 from tui import formatting
 from tui.formatting import Styled
@@ -247,7 +247,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "routes": (
         _text("url", "URL", 30, grows=True),
-        Column("status", "Status", 11, lambda row, now: status(row["status"])),
+        _status(),
         _text("job", "Job", 16),
         _text("instances", "Instances", 9, 1),
         _text("requests", "Requests/s", 10),

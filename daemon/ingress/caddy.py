@@ -55,7 +55,8 @@ async def running(
             executable=f"/proc/self/fd/{program.fileno()}",
             pass_fds=[program.fileno()],
             cwd=HOME,
-            env={"HOME": "."},
+            # fewer garbage collections make up for much of the cost of the access log
+            env={"HOME": ".", "GOGC": "300"},
             stdin=asyncio.subprocess.PIPE,
             stdout=log_fd,
             stderr=log_fd,

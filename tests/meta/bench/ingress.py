@@ -24,9 +24,17 @@ with open("nginx.conf", "w") as file:
     file.write(f"daemon off; master_process off; pid pid; events {{}} http {{ access_log off; server {{ {server} }} }}")
 os.execv("/usr/sbin/nginx", ["nginx", "-p", ".", "-e", "stderr", "-c", "nginx.conf"])
 """
-_STATIC = (
-    "{\nadmin off\nauto_https off\n}\nhttps://localhost:8443 {\ntls p.pem p.pem\nreverse_proxy %s:20080\n}\n"
-)
+_STATIC = """{
+admin off
+auto_https off
+}
+https://localhost:8443 {
+tls p.pem p.pem
+@bridge path /bridge /bridge/*
+respond @bridge "the same routes are matched"
+reverse_proxy %s:20080
+}
+"""
 
 
 def run(scale: float) -> list[Figure]:
@@ -67,10 +75,10 @@ def _throughput(node, seconds: int) -> list[Figure]:
     )
     how = "wrk with 32 connections, Caddy and nginx on one machine, in turn"
     found = [Figure("static Caddy", statistics.median(static), "requests/s", "higher", how)]
-    for name, rates in (("host mode (aim: 0.9)", host), ("bridge mode, with mutual TLS", bridge)):
-        ratios = [ours / theirs for ours, theirs in zip(rates, static, strict=True)]
+    for name, rates in (("host mode (aim: 90)", host), ("bridge mode, with mutual TLS", bridge)):
+        ratios = [100 * ours / theirs for ours, theirs in zip(rates, static, strict=True)]
         found.append(
-            Figure(f"a route in {name}", statistics.median(ratios), "times", "higher", how, repeats=ratios)
+            Figure(f"a route in {name}", statistics.median(ratios), "%", "higher", how, repeats=ratios)
         )
     return found
 

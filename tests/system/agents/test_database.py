@@ -262,7 +262,12 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
     with running(place / "new", "127.0.140", nodes=1, keys=site.cluster.keys) as new:
         new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
         new.wait("the old node to be down", lambda: new.volume().state == "unavailable")
-        new.wait("the new node", lambda: new.cluster.ready_nodes() == 1)
+
+        def statuses():
+            return sorted(each["Status"] for each in json.loads(new.type("node", "status", "-json")))
+
+        # a node of the snapshot is ready until its heartbeat is overdue, and the new one must register again
+        new.wait("only the new node", lambda: statuses() == ["down"] * len(site.cluster.nodes) + ["ready"])
         new.type("volume", "restore", "-force", "pg")
         assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
 
