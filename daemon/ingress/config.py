@@ -31,6 +31,12 @@ _ENCODER = {
     "wrap": {"format": "json", "time_key": ""},
     "fields": {each: {"filter": "delete"} for each in _DELETED},
 }
+#: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
+#: would repeat a GET that crashes the application 50 times.
+_RETRIED = [
+    {"not": [{"vars_regexp": {"{http.reverse_proxy.upstream.hostport}": {"pattern": r":\d+$"}}}]},
+    {"method": ["GET"], "vars_regexp": {"{http.request.duration_ms}": {"pattern": r"^[12]?\d?\d(\.|$)"}}},
+]
 #: Caddy starts with this, and serves nothing.
 BASE: Json = {
     "admin": {"listen": f"unix/{ADMIN_SOCKET}", "origins": ["localhost"], "config": {"persist": False}},
@@ -175,7 +181,7 @@ def _proxy(transport: Json, prefix: str, site: Site) -> Json:
     return {
         "handler": "reverse_proxy",
         "transport": transport,
-        "load_balancing": {"try_duration": "5s", "try_interval": "100ms"},
+        "load_balancing": {"try_duration": "5s", "try_interval": "100ms", "retry_match": _RETRIED},
         "headers": {"request": {"set": own, "delete": forged}},
     } | ({"stream_close_delay": "1h"} if site.keeps_streams else {})
 

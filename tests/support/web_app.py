@@ -11,12 +11,18 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+    dropped = 0
 
     def do_GET(self):
         if key := self.headers["Sec-WebSocket-Key"]:
             return self.echo(key)
         size = len(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        if self.path == "/drop":
+            Handler.dropped += 1
+            self.close_connection = True
+            return None
         about = {
+            "dropped": self.dropped,
             "version": sys.argv[2],
             "alloc": os.environ.get("NOMAD_ALLOC_ID"),
             "path": self.path,

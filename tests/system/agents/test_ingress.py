@@ -248,3 +248,17 @@ def test_protocols_options_and_statistics(machines):
         victim(caddy).kill()
         wait_for("a new Caddy", lambda old=caddy: caddies(node) not in ([], [old]), 60)
         shop.wait()
+
+
+@pytest.mark.long
+def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(machines):
+    node, *_, desk = machines
+    form_cluster(node)
+    run(node, routed(route='tls = "none"'))
+    shop = Browser(desk, node)
+    assert shop.once("/drop", b"order")["status"] == 502 and shop.once()["dropped"] == 1
+    assert shop.once("/drop")["status"] == 502 and 2 <= shop.once()["dropped"] <= 7
+    node.as_root("job", "scale", "shop", "0")
+    shop.wait(503)
+    began_s = time.monotonic()
+    assert shop.once("/", b"order")["status"] == 503 and time.monotonic() - began_s > 4
