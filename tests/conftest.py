@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import importlib
 import os
@@ -94,7 +93,3 @@ def pytest_collection_finish() -> None:
     """Thousands of tests and their modules stay to the end: no search for garbage needs to go through them."""
     gc.collect()
     gc.freeze()
-
-
-# otherwise pytest-asyncio creates a default loop that nothing closes, and its ResourceWarning fails a later test
-asyncio.set_event_loop(None)
