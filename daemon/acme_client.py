@@ -143,7 +143,12 @@ def at_authority(asked: Json) -> Json:
         refusal = error.error if isinstance(error, errors.IssuanceError) else error
         result["problem"] = f"the authority refuses: {refusal.detail} ({refusal.code})"
     except Exception as error:
-        result["problem"] = f"the request to the authority has failed: {str(error) or type(error).__name__}"
+        # each library wraps the cause in a longer message
+        cause: BaseException = error
+        while cause.__context__ is not None:
+            cause = cause.__context__
+        shown = cause if isinstance(cause, OSError) else error
+        result["problem"] = f"the request to the authority has failed: {str(shown) or type(shown).__name__}"
     return result
 
 

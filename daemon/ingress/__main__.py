@@ -19,7 +19,7 @@ from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.ingress import caddy
 from daemon.ingress.access_log import AccessLog
-from daemon.ingress.config import BASE, CLIENT_FILE, Site, caddy_config, tls_app
+from daemon.ingress.config import BASE, CLIENT_FILE, MODERN_OPTIONS, Site, caddy_config, tls_app
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
@@ -136,8 +136,8 @@ class Ingress:
             try:
                 return await caddy.load(caddy_config(replace(config, certificates=usable), self._site))
             except caddy.Refused as error:
-                if self._site.keeps_streams and "stream_close_delay" in str(error):
-                    self._site = self._site._replace(keeps_streams=False)
+                if self._site.is_modern and any(each in str(error) for each in MODERN_OPTIONS):
+                    self._site = self._site._replace(is_modern=False)
                 elif suspects := [each for each in own if each is not None and each not in self._accepted]:
                     for pair in suspects:
                         self._accepted[pair] = await caddy.is_valid(

@@ -24,6 +24,8 @@ ZONE = "route.encamp."
 #: the prefix of the name of a pool's canaries.
 CANARY = "canary-"
 
+#: these came with Caddy 2.7.
+MODERN_OPTIONS = ("stream_close_delay", "enable_full_duplex")
 _UNUSED = ("headers", "tls", "remote_ip", "remote_port", "client_ip", "proto", "method")
 _DELETED = ("resp_headers", "user_id", "size", "bytes_read", *(f"request>{each}" for each in _UNUSED))
 _ENCODER = {
@@ -49,8 +51,8 @@ class Site(NamedTuple):
 
     settings: IngressNodeSettings
     dns_port: int
-    #: Caddy has `stream_close_delay`, which came with 2.7.
-    keeps_streams: bool = True
+    #: Caddy has the `MODERN_OPTIONS`.
+    is_modern: bool = True
 
 
 def caddy_config(config: IngressConfig, site: Site) -> Json:
@@ -86,7 +88,7 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
             "protocols": ["h1", "h2"],
             "read_header_timeout": "30s",
             "logs": {},
-        }
+        } | ({"enable_full_duplex": True} if site.is_modern else {})
 
     # by name alone, Caddy could choose the certificate of another job that also lists this name
     policies: list[Json] = [
@@ -148,6 +150,12 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
         challenge = {"WWW-Authenticate": [f'Basic realm="{route.id}", charset="UTF-8"']}
         yield _when(match | {"not": [known]}, _respond(401, "A password is required.\n", challenge))
     prefix = route.path.rstrip("/") if route.strip_path else ""
+    if prefix:
+        # without the slash, a browser would resolve the page's relative links outside the route
+        page = {"path": [prefix], "method": ["GET"], "header": {"Accept": ["*text/html*"]}}
+        for query, suffix in (("^$", ""), (".", "?{http.request.uri.query}")):
+            asked = {"vars_regexp": {"{http.request.uri.query}": {"pattern": query}}}
+            yield _when(match | page | asked, _respond(302, "", {"Location": [f"{prefix}/{suffix}"]}))
     rewrite = [{"handler": "rewrite", "strip_path_prefix": prefix}] if prefix else []
     proxy = _proxy(_transport(frontend.transport, config, site), prefix, site)
     if route.canary_percent:
@@ -183,7 +191,7 @@ def _proxy(transport: Json, prefix: str, site: Site) -> Json:
         "transport": transport,
         "load_balancing": {"try_duration": "5s", "try_interval": "100ms", "retry_match": _RETRIED},
         "headers": {"request": {"set": own, "delete": forged}},
-    } | ({"stream_close_delay": "1h"} if site.keeps_streams else {})
+    } | ({"stream_close_delay": "1h"} if site.is_modern else {})
 
 
 def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import psutil
 import pytest
@@ -76,12 +77,16 @@ def members(folder, count):
         try:
             yield [Machine(net, folder, number) for number in range(1, count + 1)]
         finally:
+            # tasks inherit no environment, and outlive their agents
+            allocs = [each.name for each in folder.glob("*/e/data/alloc/*")]
             for process in psutil.process_iter():
                 with suppress(psutil.Error):
-                    if process.environ().get("MACHINES") == str(folder) or f"{folder}/" in " ".join(
-                        process.cmdline()
-                    ):
+                    given = process.environ()
+                    is_ours = given.get("MACHINES") == str(folder) or given.get("NOMAD_ALLOC_ID") in allocs
+                    if is_ours or f"{folder}/" in " ".join([*process.cmdline(), process.cwd()]):
                         process.kill()
+            for namespace in (each for id_ in allocs for each in Path("/run/netns").glob(f"*-{id_}")):
+                subprocess.run(["ip", "netns", "delete", namespace.name], check=False)
             for mount in reversed(psutil.disk_partitions(all=True)):
                 if mount.mountpoint.startswith(f"{folder}/"):
                     subprocess.run(["umount", "--lazy", mount.mountpoint], check=False)

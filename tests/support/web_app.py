@@ -34,6 +34,14 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         return self.wfile.write(body)
 
+    def do_PUT(self):
+        """Responds while it reads."""
+        self.send_response(200)
+        self.send_header("Connection", "close")
+        self.end_headers()
+        for _ in range(int(self.headers["Content-Length"])):
+            self.wfile.write(self.rfile.read(1))
+
     def do_POST(self):
         self.do_GET()
 

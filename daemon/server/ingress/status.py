@@ -155,7 +155,7 @@ class Status:
             for name, each in self._reports
             if id_ in each.failing and "dial tcp" in each.errors.get(id_, "")
         ]
-        text = f"{', '.join(names)} cannot connect to its healthy instances; open the nodes' dynamic ports in the firewall"
+        text = f"{', '.join(names)} cannot connect to its healthy instances; open the dynamic ports in the firewall"
         return [text] if names and backend.upstreams else []
 
     def alerts(self) -> Iterator[Alert]:
@@ -185,9 +185,10 @@ class Status:
         owners = {each.claim.route.host: each.claim.namespace for each in backends.values()}
         for host, served in self._routes.served.items():
             if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
+                expired = " has expired" if 0 < served.expires_ns < self._now_ns else ""
                 yield Alert(
                     id=f"route/{host}/certificate",
-                    summary=f"the certificate of {host}: {problem}",
+                    summary=f"the certificate of {host}{expired}: {problem}",
                     critical=served.source != served.wanted or served.expires_ns < self._now_ns + 3 * _DAY_NS,
                     namespace=owners[host],
                     details=(f"See `encamp route status {host}`.",),

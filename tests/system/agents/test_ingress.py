@@ -17,7 +17,7 @@ from websockets.sync.client import connect
 
 from tests.support import grpc_app
 from tests.support.harness import wait_for
-from tests.support.ingress import Browser, Load, Pebble, certificate, form_cluster, on, routed
+from tests.support.ingress import CADDY, Browser, Load, Pebble, certificate, form_cluster, on, routed
 
 pytestmark = [
     pytest.mark.root,
@@ -205,6 +205,15 @@ def test_protocols_options_and_statistics(machines):
     assert {
         shop.once(each)["status"] for each in ("/admin", "/ADMIN/", "//admin", "/x/../admin", "/%61dmin")
     } == {401}
+    for query in ("", "?a=b"):
+        assert (
+            shop.once(f"/admin{query}", Accept="text/html,*/*", **password)["location"] == f"/admin/{query}"
+        )
+    assert (
+        shop.once("/admin/", Accept="text/html", **password)["path"]
+        == shop.once("/admin", **password)["path"]
+        == "/"
+    )
     assert shop.once("/admins")["version"] == "1"
     assert Browser(other, node, ca=ca).once("/admin", **password)["status"] == 403
 
@@ -258,6 +267,12 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
     shop = Browser(desk, node)
     assert shop.once("/drop", b"order")["status"] == 502 and shop.once()["dropped"] == 1
     assert shop.once("/drop")["status"] == 502 and 2 <= shop.once()["dropped"] <= 7
+    if not node.shell(CADDY, "version").lstrip("v").startswith("2.6"):
+        shop.request("PUT", "/", b"a" * 9000, {"Content-Length": "9001"})
+        response = shop.getresponse()
+        shop.send(b"b")
+        assert response.read() == b"a" * 9000 + b"b"
+        shop.close()
     node.as_root("job", "scale", "shop", "0")
     shop.wait(503)
     began_s = time.monotonic()

@@ -141,6 +141,7 @@ client {
   gc_disk_usage_threshold  = 70.5
   gc_inode_usage_threshold = 60
   gc_max_allocs            = 10
+  usage_history_mb         = 50
   gc_parallel_destroys     = 4
   min_dynamic_port         = 25000
   max_dynamic_port         = 26000

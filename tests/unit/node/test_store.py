@@ -136,16 +136,15 @@ async def test_launches_of_one_job_are_one_group_and_a_full_disk_spares_none(dat
 
 
 @pytest.mark.parametrize(
-    ("use", "allocs", "words"),
+    ("use", "words"),
     [
-        (DiskUse(disk_percent=81), 0, "81% of the disk"),
-        (DiskUse(inode_percent=71), 0, "71% of the inodes"),
-        (DiskUse(), 51, "holds 51 allocations"),
-        (DiskUse(disk_percent=80, inode_percent=70), 50, ""),
+        (DiskUse(disk_percent=81), "81% of the disk"),
+        (DiskUse(inode_percent=71), "71% of the inodes"),
+        (DiskUse(disk_percent=80, inode_percent=70), ""),
     ],
 )
-def test_reasons_to_collect(use, allocs, words):
-    found = reason(use, allocs, ClientSettings())
+def test_reasons_to_collect(use, words):
+    found = reason(use, ClientSettings())
     assert words in found and bool(words) == bool(found)
 
 

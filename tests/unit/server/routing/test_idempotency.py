@@ -20,6 +20,7 @@ from daemon.model.errors import Unavailable
 from daemon.model.intention import Intention
 from daemon.model.job import ParameterizedConfig, VolumeRequest
 from daemon.model.policies import PeriodicConfig, UpdateStrategy
+from daemon.model.rebalance import Move
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import ServiceInstance
@@ -217,6 +218,9 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
         "Job.Dispatch": api.JobDispatchRequest(job_id="form"),
         "Periodic.Force": api.PeriodicForceRequest(job_id="clock"),
         "Job.Scale": api.JobScaleRequest(job_id="other", count=3),
+        "Rebalance.Start": api.RebalanceStartRequest(moves=(Move(alloc_id=alloc.id, node_id=spare.id),)),
+        "Rebalance.Cancel": api.Write(),
+        "Rebalance.SetAuto": api.RebalanceAutoRequest(moves_per_hour=0),
         "Job.Stable": api.JobStableRequest(job_id="other", job_version=0),
         "Job.TagVersion": api.JobTagRequest(job_id="other", name="good"),
         "Alloc.Stop": api.AllocStopRequest(id=alloc.id),
