@@ -57,7 +57,8 @@ class Deliveries(Controller):
         try:
             await super().run()
         finally:
-            await asyncio.gather(*(each.close() for each in self._scopes.values()))
+            for scope in list(self._scopes.values()):
+                await scope.close()
 
     async def reconcile(self) -> None:
         """Start and end the tasks of the notifiers."""
