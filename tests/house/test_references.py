@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 #: a file of ours: with a folder, or a module or a page by its name alone.
 FILE = re.compile(r"(?<![\w./@:~$*<{-])((?:[\w-]+/)*[\w-]+\.(?:py|md|cfg))\b(?![/(:]\w)")
 #: files of others, and of users in examples.
-ELSEWHERE = re.compile(r"^(hcl2/|my_|(local/)?(setup|api|frontend)\.py$)")
+ELSEWHERE = re.compile(r"^(hcl2/|my_|(local/)?(setup|api|frontend|shop)\.py$)")
 
 
 def tracked() -> list[str]:
