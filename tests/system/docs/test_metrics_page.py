@@ -15,11 +15,12 @@ from daemon.config.load import load_config
 from tests import ROOT
 
 PAGE = (ROOT / "docs" / "manual" / "metrics.md").read_text()
+NAMES = (ROOT / "docs" / "metric-names.md").read_text()
 MONITORING = ROOT / "contrib" / "monitoring"
 
 
 def test_the_tables_are_those_of_the_code() -> None:
-    rows = re.findall(r"^\| `(encamp_\w+)` \| (\w+) \| (.*?) \| (.*) \|$", PAGE, re.MULTILINE)
+    rows = re.findall(r"^\| `(encamp_\w+)` \| (\w+) \| (.*?) \| (.*) \|$", NAMES, re.MULTILINE)
     assert [row[0] for row in rows] == list(METRICS)
     for name, kind, labels, help_ in rows:
         assert (kind, tuple(re.findall(r"`(\w+)`", labels)), help_) == (
