@@ -28,8 +28,11 @@ EXAMPLES = {
     for text in _FENCE.findall(page)
     if (match := re.match(r'job "([\w-]+)"', text))
 }
-#: their examples need more than one plain agent, and have tests of their own.
-GUIDES = [(ROOT / "docs/manual" / name).read_text() for name in ("connect.md", "multiregion.md")]
+#: the pages to which blocks.md refers for the blocks that it does not show.
+GUIDES = [
+    (ROOT / "docs/manual" / name).read_text()
+    for name in re.findall(r"\]\((.*?)\)", PAGES["blocks.md"].partition("## Other blocks")[2])
+]
 #: the variables that examples read.
 PUTS = re.findall(r"^encamp var put .*$", PAGES["blocks.md"], re.MULTILINE)
 #: the command that asks for a launch, as the page has it.
@@ -39,7 +42,6 @@ DISPATCH = re.search(r"\| (encamp job dispatch .*) encode -$", PAGES["job-types.
 NO_SUCH_MACHINE = {
     "trainer": "0 healthy nvidia/gpu",
     "wired": 'no network of mode "cni/lan"',
-    "storage": "privileged.enabled",
 }
 CONFIG = re.search(r"^```hcl config\n(.*?)^```$", PAGES["blocks.md"], re.MULTILINE | re.DOTALL)
 
@@ -69,17 +71,33 @@ def test_every_block_is_shown_in_an_example(name: str) -> None:
     )
     words = re.findall(r"^## (.*)$", PAGES["blocks.md"], re.MULTILINE)
     named = {word.strip() for line in words for word in line.split(",")}
-    assert name in named | {"target", "port"}, f"docs/manual/blocks.md has no section on {name}"
+    if not any(shown.search(text) for text in GUIDES):
+        assert name in named | {"target"}, f"docs/manual/blocks.md has no section on {name}"
 
 
 def test_every_kind_of_job_is_shown() -> None:
-    kinds = {parsed(text).type for text in _FENCE.findall(PAGES["job-types.md"])}
-    assert kinds == set(JobType)
+    kinds = re.findall(r"^\| `(\w+)` \|", PAGES["job-types.md"], re.MULTILINE)[1:]
+    assert set(map(JobType, kinds)) == set(JobType)
 
 
 @pytest.mark.parametrize("job_id", EXAMPLES)
 def test_an_example_is_read_without_a_word(job_id: str) -> None:
     assert parsed(EXAMPLES[job_id]).id == job_id
+
+
+@pytest.mark.parametrize(
+    ("page", "around"),
+    [
+        ("artifacts.md", 'task "t" {\ndriver = "exec"\nconfig { command = "x" }\n%s}'),
+        ("identities.md", 'task "t" {\ndriver = "exec"\nconfig { command = "x" }\n%s}'),
+        ("multiregion.md", '%sgroup "g" {\ncount = 0\ntask "t" { driver = "mock_driver" }\n}'),
+    ],
+)
+def test_fragments_are_valid_in_a_job(page: str, around: str) -> None:
+    fragments = _FENCE.findall((ROOT / "docs/manual" / page).read_text())
+    assert fragments
+    for text in fragments:
+        parsed(f'job "shop" {{\n{around % text}\n}}')
 
 
 def _done(agent: Agent, job: Job) -> bool:

@@ -14,6 +14,12 @@ PAGE = (ROOT / "docs/manual/updates.md").read_text()
 EXAMPLES = {
     text.split('"')[1]: text for text in re.findall(r"^```hcl\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 }
+# blue/green, as the page describes it: `canary` and `max_parallel` equal `count`
+EXAMPLES["shop"] = re.sub(
+    r"max_parallel +=.*",
+    "max_parallel = 2\ncanary = 2",
+    EXAMPLES["web"].replace('"web"', '"shop"').replace("count = 3", "count = 2"),
+)
 LINES = [
     line.partition("#")[0].split()[1:]
     for text in re.findall(r"^```shell\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from daemon.cli.main import main
-from daemon.cli.manual import pages, without_links
+from daemon.cli.manual import ALIASES, pages, without_links
 from tests import ROOT
 
 
@@ -72,10 +72,15 @@ def test_messages_name_pages_that_are_there():
     assert {"compatibility", "agent-configuration"} <= named <= {*pages(), "job"}
 
 
+def test_former_topics_lead_to_pages_that_exist():
+    assert {"launched-jobs", "failures", "quarantine", "proxies"} <= ALIASES.keys()
+    assert set(ALIASES.values()) <= pages().keys()
+
+
 def test_words_lead_to_their_page(capsys):
     same = {each: each for each in ("upgrade", "install", "alerts", "https", "autoscaling", "logs")}
     for word, topic in (
-        same | {"backup": "backups", "secrets": "variables", "cron": "launched-jobs", "service": "systemd"}
+        same | {"backup": "backups", "secrets": "variables", "cron": "job-types", "service": "systemd"}
     ).items():
         assert main(["help", word]) == 0
         assert capsys.readouterr().out.splitlines()[0] == pages()[topic].splitlines()[0]
