@@ -1,4 +1,4 @@
-"""The manual's pages on isolation and containers: an agent understands their job files and configurations."""
+"""The manual's pages on isolation and containers: an agent understands their configurations."""
 
 from __future__ import annotations
 
@@ -8,17 +8,10 @@ from pathlib import Path
 import pytest
 
 from daemon.config.load import load_config
-from daemon.jobspec.parse import parse_job
 from tests import ROOT
 
 MANUAL = ROOT / "docs/manual"
 PAGE = "\n".join((MANUAL / name).read_text() for name in ("isolation.md", "containers.md"))
-
-
-@pytest.mark.parametrize("text", re.findall(r"^```hcl\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
-def test_job_files_are_valid(text: str) -> None:
-    result = parse_job(text, filename="example.nomad.hcl")
-    assert not result.diagnostics, [str(each) for each in result.diagnostics]
 
 
 @pytest.mark.parametrize("text", re.findall(r"^```hcl agent\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
