@@ -186,12 +186,16 @@ class NodeAllocsRequest(Query, frozen=True, kw_only=True):
     known_index: int = 0
     #: the cluster of the last answer that the node received; "" when it has received none since its agent started.
     cluster_id: str = ""
+    #: the node has all allocations as of this `state_index`, and accepts a list of later changes only. 0: it does not.
+    changed_after: int = 0
 
 
 class NodeAllocsResponse(Answer, frozen=True, kw_only=True):
     """Allocation id -> alloc_modify_index. The servers have forgotten all other allocations that the node still has."""
 
     allocs: dict[str, int] = {}
+    #: `allocs` has only the changes that the request has asked for, and the servers have forgotten none.
+    is_partial: bool = False
     #: index of the log entry that this answer reflects.
     state_index: int = 0
     cluster_id: str = ""

@@ -87,7 +87,23 @@ class Commits:
         self._closed = True
 
     def submit_all(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
-        """Submit all plans of one message, in their order: in a single log entry if they fit together."""
+        """Submit all plans of one message. The outcomes of those that change nothing share one log entry."""
+        self._submit_plans([each for each in answers if not each[1].plan.empty])
+        if empty := [each for each in answers if each[1].plan.empty]:
+            outcomes = tuple(chain.from_iterable(self._accept(*each) for each in empty))
+            command = EvalsUpsert(time_ns=self._now_ns(), evaluations=outcomes)
+            self._send(command, [flight for flight, _ in empty], [attempt.plan for _, attempt in empty])
+
+    def _accept(self, flight: Flight, attempt: Attempt) -> tuple[Evaluation, ...]:
+        """Count a plan that fits completely. Returns the evaluations to store with it."""
+        flight.full = True
+        self.plans += 1
+        self.contention.count(False)
+        self._broker.pause(flight.evaluation.id, flight.token)
+        return attempt.evaluation, *attempt.new_evals
+
+    def _submit_plans(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
+        """In their order, and in a single log entry if they fit together."""
         plans = [attempt.plan for _, attempt in answers]
         held = fit_together(self._tracker, plans) if answers else None
         if held is None:
@@ -97,11 +113,7 @@ class Commits:
         self._tickets[plans[0].eval_id] = self._tracker.hold(held), True
         now_ns, commands = self._now_ns(), []
         for flight, attempt in answers:
-            flight.full = True
-            self.plans += 1
-            self.contention.count(False)
-            self._broker.pause(flight.evaluation.id, flight.token)
-            outcome = (attempt.evaluation, *attempt.new_evals)
+            outcome = self._accept(flight, attempt)
             commands.append(
                 plan_apply(
                     attempt.plan, time_ns=now_ns, evaluations=outcome, presumed_lost=flight.presumed_lost
@@ -137,7 +149,10 @@ class Commits:
         self._tickets[flight.evaluation.id] = self._tracker.reserve(plan), only_places(plan)
         self._broker.pause(flight.evaluation.id, flight.token)
         losers = pushed_out(plan, self._losing(plan), self._new_id, self._now_ns())
-        self._send(_command(flight, plan, (*outcome, *losers), self._now_ns()), [flight], [plan])
+        command = plan_apply(
+            plan, time_ns=self._now_ns(), evaluations=(*outcome, *losers), presumed_lost=flight.presumed_lost
+        )
+        self._send(command, [flight], [plan])
 
     def _losing(self, plan: Plan) -> dict[tuple[str, str], Job]:
         """The jobs that lose allocations to this plan by preemption."""
@@ -269,12 +284,6 @@ def nodes_of(plan: Plan) -> list[str]:
     nodes = {node: None for block in plan.blocks for node in block.nodes}
     nodes.update({alloc.node_id: None for alloc in plan.allocs})
     return list(nodes)
-
-
-def _command(flight: Flight, plan: Plan, outcome: tuple[Evaluation, ...], now_ns: int) -> Command:
-    if plan.empty:
-        return EvalsUpsert(time_ns=now_ns, evaluations=outcome)
-    return plan_apply(plan, time_ns=now_ns, evaluations=outcome, presumed_lost=flight.presumed_lost)
 
 
 # Checks the plans of one answer at once.

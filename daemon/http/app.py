@@ -121,7 +121,7 @@ class Api:
             raise http_error(error, PARAMETER.sub(lambda found: path[found[1]], route.missing)) from error
         if isinstance(connection, WebSocket):
             return None
-        if isinstance(value, list) and len(value) > _LONG:
+        if isinstance(value, list) and len(value) > _LONG and type(value[0]) is not msgspec.Raw:
             value = await in_turns(value, lambda each: msgspec.Raw(msgspec.json.encode(to_nomad(each))))
         response = value if isinstance(value, Response) else json_response(exchange, value)
         response.headers.update(exchange.headers)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address
 
 
+@lru_cache(maxsize=64)  # each HTTP request has its client's address checked several times
 def parse_ip(text: str) -> IPv4Address | IPv6Address | None:
     """None if the text is not an IP address."""
     import ipaddress  # every command imports this module, and few parse an address

@@ -132,7 +132,7 @@ class Allocation(Wire, frozen=True, kw_only=True):
     @property
     def terminal(self) -> bool:
         """True when it has ended, or shall end, according to the servers or to the node."""
-        return self.server_terminal or self.client_terminal
+        return self.desired_status in SERVER_TERMINAL or self.client_status in CLIENT_TERMINAL
 
     @property
     def is_healthy(self) -> bool:

@@ -7,7 +7,7 @@ in the counts after they were garbage-collected, because people expect a history
 from daemon.model.base import Wire
 
 
-class GroupSummary(Wire, frozen=True, kw_only=True):
+class GroupSummary(Wire, frozen=True):
     """Counts of one group. `queued`: allocations that the last evaluation could not place."""
 
     queued: int = 0

@@ -2,7 +2,8 @@
 
 Theory: the query returns the complete list (id -> index). The node fetches the allocations that are newer than its own.
 If an allocation of the node is not in the list, the servers have forgotten it, and the node ends and removes it. The
-indexes also reveal an answer from a server that lags behind; the node then asks again.
+indexes also reveal an answer from a server that lags behind; the node then asks again. A node with many allocations
+mostly gets a partial list, which removes nothing.
 """
 
 from __future__ import annotations
@@ -59,6 +60,8 @@ class Watch:
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
         self._index = 0
+        #: the `state_index` of the last list that was fetched completely.
+        self._taken_index = 0
         #: index of the servers' log that the last answer reflected; another server may lag behind it.
         self.state_index = 0
         #: the cluster that this node works for; another cluster may not know its allocations.
@@ -91,6 +94,7 @@ class Watch:
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
             known_index=self.state_index,
             cluster_id=self._cluster_id,
+            changed_after=self._taken_index,
         )
         answer = await self._server.call(NODE_ALLOCS, request, timeout_s=NODE_WATCH_CALL_S)
         self._cluster_id = answer.cluster_id
@@ -98,17 +102,21 @@ class Watch:
         self._held(answer.held)
         self._volumes(answer.volumes)
         self._csi(answer.csi_attachments, answer.csi_calls)
+        if not answer.is_partial:
+            await self._keep_only(answer.allocs)
         complete = await self._take(answer.allocs)
-        self._index = answer.index if complete else 0
+        self._index, self._taken_index = (answer.index, answer.state_index) if complete else (0, 0)
         if not complete:
             raise Unavailable("the servers did not send all allocations that they had listed")
 
-    async def _take(self, wanted: dict[str, int]) -> bool:
-        known = self._known()
-        gone = [alloc_id for alloc_id in known if alloc_id not in wanted]
+    async def _keep_only(self, wanted: dict[str, int]) -> None:
+        gone = [alloc_id for alloc_id in self._known() if alloc_id not in wanted]
         if gone:
             await self._vanished(gone)
         self._seen = {alloc_id: index for alloc_id, index in self._seen.items() if alloc_id in wanted}
+
+    async def _take(self, wanted: dict[str, int]) -> bool:
+        known = self._known()
         new = [
             alloc_id
             for alloc_id, index in wanted.items()

@@ -16,7 +16,7 @@ from plugins.durations import format_duration
 #: Go's zero time, for keys that clients read as a time that cannot be `null`.
 ZERO_TIME = "0001-01-01T00:00:00Z"
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_SCALARS = frozenset({str, int, bool, float, type(None)})
+_SCALARS = frozenset({str, int, bool, float, type(None), msgspec.Raw})
 
 
 def to_nomad(value: Any) -> Any:

@@ -38,17 +38,19 @@ class SortedKeys:
     def remove(self, key: JobKey) -> None:
         """Remove a key that is in the set."""
         self._gone.add(key)
+        # not left to `since`: nobody may ever list the children
+        if len(self._gone) > max(64, (len(self._keys) + len(self._fresh)) // 4):
+            self._keys = [each for each in self._keys if each not in self._gone]
+            self._fresh = [each for each in self._fresh if each not in self._gone]
+            self._gone = set()
 
     def since(self, start: JobKey) -> Iterator[JobKey]:
-        """All keys from `start` on, in order. Nothing may be added meanwhile."""
+        """All keys from `start` on, in order. The set must not change meanwhile."""
         if self._fresh:
             # sorting a sorted list with a new tail is a merge
             self._keys.extend(sorted(self._fresh))
             self._keys.sort()
             self._fresh.clear()
-        if len(self._gone) > 64 and len(self._gone) * 4 > len(self._keys):
-            self._keys = [key for key in self._keys if key not in self._gone]
-            self._gone.clear()
         gone = self._gone
         for place in range(bisect_left(self._keys, start), len(self._keys)):
             key = self._keys[place]

@@ -13,10 +13,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from daemon.model.alloc import Allocation, AllocBlock
+from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
 from daemon.model.deployment import Deployment
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, check
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
@@ -334,8 +335,7 @@ class State:
 
     def allocs_by_id(self, ids: list[str]) -> list[Allocation | None]:
         """Several allocations, found in one lookup, without their task states."""
-        self._tables.allocs.expect(ids)
-        return [self._tables.allocs.bare(alloc_id) for alloc_id in ids]
+        return self._tables.allocs.look_up(ids)
 
     def allocs(self) -> Iterator[Allocation]:
         """All allocations, each created as it is read. Do not apply while iterating."""
@@ -362,6 +362,10 @@ class State:
     def allocs_by_job(self, namespace: str, job_id: str, *, brief: bool = False) -> Iterator[Allocation]:
         """A job's allocations, each created as it is read. `brief`: running ones come without their task states."""
         return self._tables.allocs.by_job((namespace, job_id), brief)
+
+    def alloc_reports(self, key: JobKey) -> Iterator[tuple[ClientStatus, AllocHealth | None, bytes, int]]:
+        """What nodes have reported about a job, without creating its allocations."""
+        return self._tables.allocs.reports(key)
 
     def alloc_outlines(self, namespace: str, job_id: str) -> Iterator[Allocation]:
         """A job's allocations. Do not use their names and ports, nor what nodes report besides status and health."""

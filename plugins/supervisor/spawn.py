@@ -15,6 +15,7 @@ import fcntl
 import os
 import signal
 import termios
+from functools import cache
 
 from plugins import openfiles, syscalls
 
@@ -22,7 +23,11 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_ALL_SIGNALS = signal.valid_signals()
+
+@cache
+def _changed_signals() -> list[int]:
+    """The signals that this process handles or ignores. It sets them all before its first fork."""
+    return [each for each in signal.valid_signals() if signal.getsignal(each) != signal.SIG_DFL]
 
 
 class Files:
@@ -69,7 +74,7 @@ def fork(spec: dict[str, Any], stdio: tuple[int, int, int], *, tied: bool = Fals
     go_read, go_write = os.pipe2(os.O_CLOEXEC)
     error_read, error_write = os.pipe2(os.O_CLOEXEC)
     # a signal between fork and exec must not run the supervisor's handlers in the child
-    old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, _ALL_SIGNALS)
+    old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, _changed_signals())
     try:
         pid = os.fork()
         if pid == 0:
@@ -164,8 +169,6 @@ def _become(spec: dict[str, Any]) -> None:
 
 
 def _reset_signals() -> None:
-    for number in _ALL_SIGNALS:
-        # 32 and 33 belong to the C library; KILL and STOP cannot be changed
-        if number not in (signal.SIGKILL, signal.SIGSTOP, 32, 33):
-            signal.signal(number, signal.SIG_DFL)
+    for number in _changed_signals():
+        signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())

@@ -17,6 +17,7 @@ from daemon.api.allocs import (
     CheckResult,
 )
 from daemon.api.deployments import DEPLOYMENT_ALLOCS
+from daemon.http.encoded import EncodedCache
 from daemon.http.errors import UNKNOWN_ALLOCATION, HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
@@ -27,6 +28,8 @@ from daemon.model.evaluation import Evaluation
 from daemon.nomad_json.allocs import alloc_json, alloc_stub, eval_stub
 from daemon.nomad_json.tasks import usage_json
 from daemon.nomad_json.write import to_nomad
+
+_ALLOCS = EncodedCache(alloc_json)
 
 
 @route(ALLOC_LIST)
@@ -68,10 +71,10 @@ async def _all(exchange: Exchange, field: str, **fields: Any) -> list[Any]:
 
 
 @route(ALLOC_GET, missing="alloc not found")
-async def allocation(exchange: Exchange) -> dict[str, Any]:
+async def allocation(exchange: Exchange) -> Any:
     """One allocation, with its job."""
     answer = await exchange.ask(ALLOC_GET, **exchange.given())
-    return alloc_json(answer.allocation, answer.job)
+    return _ALLOCS.json(answer.allocation.id, answer.allocation, answer.job)
 
 
 serve(

@@ -13,9 +13,10 @@ from daemon.api.base import Answer
 from daemon.api.job_list import JOB_LIST, JobStub, WholeJobStub
 from daemon.api.operation import Operation
 from daemon.http.bodies import read_body
+from daemon.http.encoded import EncodedCache
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
-from daemon.http.listing import listed
+from daemon.http.listing import in_turns, listed
 from daemon.http.route import route, serve
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import to_plain
@@ -25,6 +26,8 @@ from daemon.model.job import Job
 from daemon.nomad_json.jobs import job_of, summary_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import to_nomad
+
+_STUBS = EncodedCache()
 
 _NO_JOB = "job not found"
 #: more than the servers accept, so that they word the refusal.
@@ -42,11 +45,12 @@ async def job_list(exchange: Exchange) -> list[JobStub]:
     return await listed_jobs(exchange, JOB_LIST)
 
 
-async def listed_jobs(exchange: Exchange, operation: Operation[Any, Any], **fields: Any) -> list[JobStub]:
+async def listed_jobs(exchange: Exchange, operation: Operation[Any, Any], **fields: Any) -> list[Any]:
     """A list of jobs, which asks for whole jobs only if it needs them."""
     if exchange.flag("meta") or exchange.query.get("filter"):
         return await listed(exchange, operation, "whole", view=job_of, children=True, whole=True, **fields)
-    return await listed(exchange, operation, "jobs", children=True, **fields)
+    stubs = await listed(exchange, operation, "jobs", children=True, **fields)
+    return await in_turns(stubs, lambda stub: _STUBS.json((stub.namespace, stub.id), stub))
 
 
 @route(jobs.JOB_GET, missing=_NO_JOB)

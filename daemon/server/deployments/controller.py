@@ -1,9 +1,8 @@
 """The controller of deployments: checks all active ones, and does what `rules.py` decides.
 
 Theory: a deployment is checked soon after a change that may need an action, within TICK_S after a deadline, and every
-RESYNC_S in any case. So a missed change costs only time. A new leader needs nothing that the old one remembered, with
-one exception: whether allocations became healthy since the last evaluation of the job. A controller that does not know
-this asks for one evaluation too many.
+RESYNC_S in any case. So a missed change costs only time. A new leader needs nothing that the old one remembered: the
+state says whether allocations have become healthy since the job's last evaluation for that reason.
 
 The evaluations of one check share one log entry, and so do its replacements. An evaluation for newly healthy
 allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S.
@@ -18,7 +17,7 @@ from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment, DeploymentChange
-from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
@@ -33,6 +32,7 @@ from daemon.server.deployments.rules import (
     needs_allocs,
     next_deadline_ns,
 )
+from daemon.state.allocs.task_packing import mentions_restart
 from daemon.state.changes import Changes
 from daemon.state.commands import (
     AllocTransition,
@@ -47,7 +47,7 @@ log = logging.getLogger("encamp.deployments")
 #: time between two checks of the deadlines, and longest time between two checks of all deployments.
 TICK_S = 1.0
 RESYNC_S = 15.0
-#: deployments to check before other tasks of the event loop run; a new leader reads all their allocations.
+#: deployments to check before other tasks of the event loop run.
 AT_ONCE = 16
 #: how long newly healthy allocations are collected before their evaluation.
 EVAL_DELAY_S = 0.2
@@ -64,6 +64,8 @@ class DeploymentController(Controller):
         self._soon: set[str] = set()
         #: deployments with a failing allocation: their allocations are checked.
         self._failed: set[str] = set()
+        #: deployments of an earlier leader whose allocations this one has not looked at yet.
+        self._inherited: set[str] = set()
         #: deployment -> its modify_index when its allocations gave no reason to act.
         self._seen: dict[str, int] = {}
         #: deployment -> (log index of the progress, monotonic time at which it is evaluated).
@@ -95,10 +97,30 @@ class DeploymentController(Controller):
     def reset(self) -> None:
         """Start without knowledge: every deployment may have made progress, and failed allocations."""
         for row in self._context.state.active_deployments():
-            self._note_progress(row.id, row.modify_index)
-            self._failed.add(row.id)
+            self._inherited.add(row.id)
             self._watch_deadline(row)
-            self._check_soon(row.id)
+            self._soon.add(row.id)
+
+    def _take_over(self, row: Deployment) -> None:
+        """Note the failures and the progress on which the earlier leader may not have acted."""
+        self._inherited.remove(row.id)
+        state, key, failed = self._context.state, (row.namespace, row.job_id), ClientStatus.FAILED
+        progress = 0
+        for status, health, task_states, index in state.alloc_reports(key):
+            if health is not None and health.healthy:
+                progress = max(progress, index)
+            elif mentions_restart(task_states):
+                self._failed.add(row.id)
+            if status is failed:
+                self._failed.add(row.id)
+        if _healthy(row) and not any(
+            each.triggered_by == Trigger.DEPLOYMENT_WATCHER
+            and each.deployment_id == row.id
+            and each.status == EvalStatus.COMPLETE
+            and each.create_index > (progress or row.modify_index)
+            for each in state.evals_by_job(*key)
+        ):
+            self._note_progress(row.id, row.modify_index)
 
     def _watch_deadline(self, row: Deployment) -> None:
         """Remember when to check its deadlines."""
@@ -133,6 +155,7 @@ class DeploymentController(Controller):
 
     def _forget(self, deployment_id: str) -> None:
         self._soon.discard(deployment_id)
+        self._inherited.discard(deployment_id)
         self._failed.discard(deployment_id)
         self._progress.pop(deployment_id, None)
         self._evaluated_at.pop(deployment_id, None)
@@ -167,6 +190,8 @@ class DeploymentController(Controller):
             current = self._context.state.deployment(row.id)
             if current is None or not current.active:
                 continue
+            if current.id in self._inherited:
+                self._take_over(current)
             match self._judge(current):
                 case Fail(description, revert):
                     await self._fail(current, description, revert)

@@ -27,7 +27,7 @@ from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.reports import is_unchanged, with_cluster_times
-from daemon.server.nodes.watch import NodeWatch
+from daemon.server.nodes.watch import JOURNAL_FROM, NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.server.volumes.placement import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
@@ -204,11 +204,16 @@ class NodeEndpoints:
             wait_s = min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S or WAIT_MAX_S)
             await self._watch.wait_past(request.node_id, request.min_query_index, wait_s)
         self._check_present(request.node_id)
+        changed = self._watch.changed(request.node_id, request.changed_after)
+        allocs = changed or self._context.state.node_alloc_versions(request.node_id)
+        if request.changed_after and not changed and len(allocs) >= JOURNAL_FROM:
+            self._watch.keep_journal(request.node_id, self._context.state.index)
         return api.NodeAllocsResponse(
             index=self._watch.index(request.node_id),
             state_index=self._context.state.index,
             cluster_id=self._context.state.cluster_id,
-            allocs=self._context.state.node_alloc_versions(request.node_id),
+            allocs=allocs,
+            is_partial=bool(changed),
             held=self._handover.held(request.node_id),
             volumes=self._volumes.of(request.node_id),
             csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),

@@ -81,7 +81,10 @@ def for_updates(
     A failure needs a replacement; a service that ended is filled up; new health lets a rolling update continue.
     """
     made: dict[tuple[str, str], Evaluation] = {}
+    start = ClientStatus.PENDING, ClientStatus.RUNNING, None
     for alloc, status, healthy in updates:
+        if (alloc.client_status, status, healthy) == start:
+            continue
         job = context.state.job(alloc.namespace, alloc.job_id)
         if job is None or job.stop or job.key in made:
             continue

@@ -2,6 +2,9 @@
 
 Theory: a node waits only for its own index, so that a plan for one rack does not wake all the others. Changes from the
 node's own reports do not count; otherwise each report would wake the node that sent it.
+
+A node that runs short jobs has thousands of terminated allocations until they are collected. It gets only the changes,
+from a journal. A removal ends the journal, so a node deletes an allocation only because a complete list lacks it.
 """
 
 from __future__ import annotations
@@ -9,6 +12,9 @@ from __future__ import annotations
 from daemon.aio.signal import Signal
 from daemon.model.alloc import Allocation
 from daemon.state.changes import Changes
+
+#: the allocations from which on a node gets a journal, and the most changes in one.
+JOURNAL_FROM, JOURNAL_MAX = 256, 1024
 
 
 class NodeWatch:
@@ -19,17 +25,23 @@ class NodeWatch:
         self._signals: dict[str, Signal] = {}
         #: the index of nodes without an entry: that of the last reset.
         self._floor = 1
+        #: node -> an index, and allocation -> alloc_modify_index for all changes after it.
+        self._journals: dict[str, tuple[int, dict[str, int]]] = {}
 
     def observe(self, changes: Changes) -> None:
         """Note the nodes that a log entry concerns."""
         if changes.reset:
             self._index.clear()
+            self._journals.clear()
             self._floor = max(1, changes.index)
             for signal in self._signals.values():
                 signal.raise_to(changes.index)
             return
         for block in changes.blocks:
             self._index.update(dict.fromkeys(block.nodes, changes.index))
+            if self._journals and not self._journals.keys().isdisjoint(block.nodes):
+                for row, position in enumerate(memoryview(block.node_rows).cast("I")):
+                    self._record(block.nodes[position], block.alloc_id(row), changes.index)
             for node_id in block.nodes if self._signals else ():
                 if node_id in self._signals:
                     self._signals[node_id].raise_to(changes.index)
@@ -40,6 +52,29 @@ class NodeWatch:
             node_id = _concerned(before, after)
             if node_id:
                 self.touch(node_id, changes.index)
+                if after is not None and after.alloc_modify_index == changes.index:
+                    self._record(node_id, after.id, changes.index)
+                else:
+                    self._journals.pop(node_id, None)
+
+    def _record(self, node_id: str, alloc_id: str, index: int) -> None:
+        if (journal := self._journals.get(node_id)) is not None:
+            journal[1][alloc_id] = index
+            if len(journal[1]) > JOURNAL_MAX:
+                del self._journals[node_id]
+
+    def keep_journal(self, node_id: str, index: int) -> None:
+        """Record the node's changes from now on. `index`: that of the state."""
+        self._journals[node_id] = index, {}
+
+    def changed(self, node_id: str, after: int) -> dict[str, int]:
+        """The node's allocations that have changed after an index. Empty also if they are not known."""
+        journal = self._journals.get(node_id)
+        if journal is None or after < journal[0]:
+            return {}
+        later = {alloc_id: index for alloc_id, index in journal[1].items() if index > after}
+        self._journals[node_id] = after, later
+        return dict(later)
 
     def touch(self, node_id: str, index: int) -> None:
         """Record a change for the node."""
@@ -64,6 +99,7 @@ class NodeWatch:
         """The node is gone from the state."""
         self._signals.pop(node_id, None)
         self._index.pop(node_id, None)
+        self._journals.pop(node_id, None)
 
 
 def _concerned(before: Allocation | None, after: Allocation | None) -> str:

@@ -28,12 +28,13 @@ class BlockIds:
         #: slots that were found in advance for a command with many allocations, or read last; each use checks them.
         self._known: dict[str, int] = {}
 
-    def expect(self, ids: list[str]) -> None:
-        """Look up many ids at once, before `locate` is asked for each."""
-        if len(ids) < _MANY or all(map(self._known.__contains__, ids)):
-            return
-        with suppress(ValueError):
-            self._known = self._slots.of_ids([text for text in ids if len(text) == 36])
+    def expect(self, ids: list[str]) -> dict[str, int]:
+        """Look up many ids at once, before `locate` is asked for each. The slots that it returns must be checked."""
+        if len(ids) >= _MANY:
+            with suppress(ValueError):
+                self._known = self._slots.of_ids([text for text in ids if len(text) == 36])
+                return self._known
+        return {each: slot for each in ids if (slot := self.locate(each)) != NO_SLOT}
 
     def locate(self, alloc_id: str) -> int:
         """The slot of an allocation, or NO_SLOT."""

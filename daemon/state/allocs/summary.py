@@ -7,21 +7,18 @@ work stay when its allocations are collected. `queued` is what the latest evalua
 from __future__ import annotations
 
 from collections.abc import Iterable
+from operator import add
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from daemon.model.enums import ClientStatus
 from daemon.model.summary import GroupSummary, JobSummary
 from daemon.state.tables import Tables
 
 _NOTHING = GroupSummary()
-_FIELDS = {
-    ClientStatus.PENDING: "starting",
-    ClientStatus.RUNNING: "running",
-    ClientStatus.COMPLETE: "complete",
-    ClientStatus.FAILED: "failed",
-    ClientStatus.LOST: "lost",
-    ClientStatus.UNKNOWN: "unknown",
+#: status -> the position of its count in a GroupSummary.
+_AT = {
+    each: GroupSummary.__struct_fields__.index(each.replace("pending", "starting")) for each in ClientStatus
 }
 
 
@@ -29,29 +26,30 @@ class SummaryDelta:
     """Counts to add, per job and group."""
 
     def __init__(self) -> None:
-        self._added: dict[tuple[str, str], dict[str, dict[str, int]]] = {}
+        self._added: dict[tuple[str, str], dict[str, list[int]]] = {}
         self._queued: dict[tuple[str, str], dict[str, int]] = {}
         #: a summary was removed with its job.
         self.removed = False
 
     def groups(self, key: tuple[str, str], names: Iterable[str]) -> None:
         """Make sure that these groups exist."""
-        groups = self._added.setdefault(key, {})
+        self._added.setdefault(key, {})
         for name in names:
-            groups.setdefault(name, {})
+            self._counts(key, name)
 
     def placed(self, key: tuple[str, str], group: str, count: int) -> None:
         """New placements."""
-        self._add(key, group, "starting", count)
+        self._counts(key, group)[_AT[ClientStatus.PENDING]] += count
 
     def moved(
         self, key: tuple[str, str], group: str, before: ClientStatus | None, after: ClientStatus | None
     ) -> None:
         """One allocation changed its status. None: it did not exist before, or does not exist any more."""
+        counts = self._counts(key, group)
         if before is not None:
-            self._add(key, group, _FIELDS[before], -1)
+            counts[_AT[before]] -= 1
         if after is not None:
-            self._add(key, group, _FIELDS[after], 1)
+            counts[_AT[after]] += 1
 
     def queued(self, key: tuple[str, str], counts: dict[str, int]) -> None:
         """What an evaluation left unplaced."""
@@ -73,10 +71,9 @@ class SummaryDelta:
             )
             groups = dict(before.summary)
             for name, added in self._added.get(key, {}).items():
-                counts = groups.get(name) or _NOTHING
-                groups[name] = replace(
-                    counts,
-                    **{field: max(0, getattr(counts, field) + change) for field, change in added.items()},
+                counts = list(map(add, astuple(groups.get(name, _NOTHING)), added))
+                groups[name] = GroupSummary(
+                    *(counts if min(counts) >= 0 else [max(0, each) for each in counts])
                 )
             for name, queued in self._queued.get(key, {}).items():
                 groups[name] = replace(groups.get(name) or _NOTHING, queued=queued)
@@ -92,6 +89,5 @@ class SummaryDelta:
                 changed = True
         return changed
 
-    def _add(self, key: tuple[str, str], group: str, field: str, count: int) -> None:
-        counts = self._added.setdefault(key, {}).setdefault(group, {})
-        counts[field] = counts.get(field, 0) + count
+    def _counts(self, key: tuple[str, str], group: str) -> list[int]:
+        return self._added.setdefault(key, {}).setdefault(group, [0] * len(GroupSummary.__struct_fields__))

@@ -16,12 +16,13 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import Allocation, AllocBlock
+from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.block_ids import BlockIds
 from daemon.state.allocs.node_codes import NodeCodes
 from daemon.state.allocs.restarts import RestartIndex
 from daemon.state.allocs.rows import (
+    AS_PLACED,
     CHANGED,
     COLLECTED,
     NO_SLOT,
@@ -42,6 +43,7 @@ from daemon.state.allocs.task_packing import mentions_restart, unpack_states
 from daemon.state.table import ID_SHARDS, Table, id_shard, number_shard, prefix_shard
 
 JobKey = tuple[str, str]
+_LOOKED_UP_MAX = 16_384
 
 
 class AllocTable:
@@ -63,6 +65,8 @@ class AllocTable:
         self._eval_rows: dict[str, dict[str, None]] = {}
         self._node_rows: dict[str, dict[str, None]] = {}
         self._dead_slots = 0
+        #: id -> (slot, allocation without task states), from `look_up` until the allocation changes.
+        self._looked_up: dict[str, tuple[int, Allocation]] = {}
         self.row_order = RowOrder()
         self.restarts = RestartIndex()
 
@@ -75,6 +79,8 @@ class AllocTable:
 
     def bare(self, alloc_id: str) -> Allocation | None:
         """The allocation without its task states, which the apply rules do not need; or None."""
+        if (known := self._looked_up.get(alloc_id)) is not None:
+            return known[1]
         row = self.rows.get(alloc_id)
         if row is not None:
             return row.alloc
@@ -128,6 +134,24 @@ class AllocTable:
                     yield alloc
         yield from self._of((), found.rows, brief=True)
 
+    def reports(self, key: JobKey) -> Iterator[tuple[ClientStatus, AllocHealth | None, bytes, int]]:
+        """Status, health, packed task states and modify_index of a job's allocations, unless they are as placed."""
+        found, shards = self._jobs.get(key) or JobAllocs(), self.patches.shards
+        whole_ids = list(found.rows)
+        for entry in map(self._block, found.blocks):
+            for slot, mark in enumerate(entry.mask, entry.number << ROW_BITS):
+                if (patch := shards[slot % SLOT_SHARDS].get(slot)) is not None:
+                    yield patch.client_status, patch.deployment_status, patch.task_states, patch.modify_index
+                elif mark == CHANGED:
+                    whole_ids.append(entry.facts.alloc_id(slot & ROW_MASK))
+        for row in filter(None, map(self.rows.get, whole_ids)):
+            yield (
+                row.alloc.client_status,
+                row.alloc.deployment_status,
+                row.task_states,
+                row.alloc.modify_index,
+            )
+
     def by_eval(self, eval_id: str) -> Iterator[Allocation]:
         """Allocations that an evaluation placed."""
         yield from self._of(self._eval_blocks.get(eval_id, ()), self._eval_rows.get(eval_id, {}))
@@ -180,8 +204,24 @@ class AllocTable:
         return sorted(found.union(self._ids.with_prefix(prefix)))
 
     def expect(self, ids: list[str]) -> None:
-        """Look up many allocations at once, before they are read or changed."""
+        """Find the slots of many allocations at once, before they are read or changed."""
         self._ids.expect(ids)
+
+    def look_up(self, ids: list[str]) -> list[Allocation | None]:
+        """`bare` for the allocations of a report. Those in blocks are kept, so that applying it creates none again."""
+        if len(self._looked_up) > _LOOKED_UP_MAX:
+            self._looked_up.clear()
+        kept, node_ids, names = self._looked_up, self.codes.ids, self.codes.names
+        for alloc_id, slot in self._ids.expect([each for each in ids if each not in kept]).items():
+            entry, row = self.blocks.get(slot >> ROW_BITS), slot & ROW_MASK
+            patch = self.patches.get(slot)
+            if entry is None or (patch is None and entry.state_of(row) != AS_PLACED):
+                continue
+            code = entry.code(row)
+            alloc = entry.facts.row_on(row, node_ids[code], names[code])
+            if alloc.id == alloc_id:
+                kept[alloc_id] = slot, alloc if patch is None else patched(alloc, patch)
+        return list(map(self.bare, ids))
 
     # writing -------------------------------------------------------------------------------------------
 
@@ -204,8 +244,9 @@ class AllocTable:
 
         Both are without task states. These stay as they are, unless new ones are given. Returns the stored ones.
         """
-        row: Row | None = self.rows.get(after.id)
-        slot = row.slot if row is not None else self._ids.locate(after.id)
+        known = self._looked_up.pop(after.id, None)
+        row: Row | None = None if known else self.rows.get(after.id)
+        slot = known[0] if known else row.slot if row is not None else self._ids.locate(after.id)
         row = row or self.patches.get(slot)
         if row is None:
             self._mark(slot, CHANGED)
@@ -223,17 +264,16 @@ class AllocTable:
         else:
             self.ended.discard(slot)
         self.restarts.note((after.namespace, after.job_id), after.id, after.client_status, states)
-        counts = self._job(after.namespace, after.job_id)
-        live = int(not after.terminal) - int(not before.terminal)
-        if before.job_version == after.job_version:
-            counts.count(after.job_version, 0, live)
-        else:
+        live = before.terminal - after.terminal
+        if live or before.job_version != after.job_version:
+            counts = self._job(after.namespace, after.job_id)
             counts.count(before.job_version, -1, live)
             counts.count(after.job_version, 1, 0)
         return states
 
     def remove(self, alloc: Allocation) -> None:
         """Forget an allocation."""
+        self._looked_up.pop(alloc.id, None)
         row = self.rows.pop(alloc.id)
         slot = row.slot if row is not None else self._ids.locate(alloc.id)
         key = (alloc.namespace, alloc.job_id)

@@ -31,8 +31,7 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
         for update in command.updates:
             draft.drop(update.alloc_id, f"{reason}; it must register or come back first")
         return
-    if len(command.updates) > 1:
-        draft.tables.allocs.expect([update.alloc_id for update in command.updates])
+    draft.tables.allocs.look_up([update.alloc_id for update in command.updates])
     taken = not command.updates
     for update in command.updates:
         before = draft.tables.allocs.bare(update.alloc_id)

@@ -33,6 +33,8 @@ WORKLOADS = (
     "templates",
     "list",
     "growth",
+    "leader",
+    "backlog",
     "history",
     "full",
     "tui",
@@ -43,9 +45,9 @@ _MODULES = {"c1m-raft": "raft", "http": "http_api"}
 
 
 def main() -> None:
-    """Run one workload, or all."""
+    """Run one workload, or all but the soak."""
     parser = argparse.ArgumentParser(prog="make bench")
-    parser.add_argument("--name", choices=WORKLOADS)
+    parser.add_argument("--name", choices=(*WORKLOADS, "soak"))
     parser.add_argument(
         "--scale", type=float, default=1.0, help="1.0 is the size of the table; 0.01 a quick look"
     )

@@ -166,6 +166,9 @@ class Running:
             files |= Counter({each.path: each.rss - each.anonymous for each in maps})
         return (sum(self._of_each(_anonymous_bytes)) + files.total()) / 2**20
 
+    def descriptors(self) -> int:
+        return sum(self._of_each(psutil.Process.num_fds))
+
     def cpu_s(self) -> dict[int, float]:
         """The CPU time that each of them has used."""
         # the clock of clock_getcpuclockid(3): /proc counts in steps of 10 ms, which an idle agent takes seconds to use

@@ -32,6 +32,7 @@ async def ask_all(method: str, path: str, bodies: Iterable[bytes]) -> list[bytes
     async def ask() -> None:
         client = await Client().connect(HTTP_PORT)
         answers.extend([await client.ask(method, path, body) for body in queue])
+        client.writer.close()
 
     await asyncio.gather(*(ask() for _ in range(CLIENTS)))
     return answers

@@ -119,6 +119,15 @@ class Pauses:
             self.longest_ms = max(self.longest_ms, (time.perf_counter() - self._since) * 1000)
 
 
+class TimedServer(Server):
+    #: the CPU time of this process when it became the leader.
+    elected_cpu_s = 0.0
+
+    async def _lead(self, log_):
+        self.elected_cpu_s = time.process_time()
+        await super()._lead(log_)
+
+
 class Seat(msgspec.Struct, frozen=True):
     """Where a server process lives, and with whom."""
 
@@ -157,7 +166,7 @@ async def serve(seat: Seat) -> None:
             wire=sockets,
             connect=lambda address, back: Client(parse_address(address), back, credentials=credentials),
         )
-    server = Server(config, ports)
+    server = TimedServer(config, ports)
     dispatcher = Dispatcher()
     await server.start(dispatcher)
 
@@ -167,6 +176,7 @@ async def serve(seat: Seat) -> None:
         stats = server.stats()
         workers = _children_cpu_s(children)
         stats["process"] = {"cpu_s": time.process_time(), "workers_cpu_s": workers}
+        stats["elected"] = {"cpu_s": server.elected_cpu_s}
         stats["stalls"] = {"seconds": list(stalls.seconds)}
         stats["gc"] = {"longest_ms": pauses.longest_ms, "count": pauses.count}
         return api.AgentSelfResponse(stats=msgspec.to_builtins(stats))
