@@ -21,8 +21,8 @@ REFUSED = {
     "external_links": "put both services into an external network, and use the other one's name",
     "label_file": "write the labels into the file",
     "use_api_socket": "mount /var/run/docker.sock",
-    "post_start": "convert the file, and add a task with a lifecycle block",
-    "pre_stop": "convert the file, and add a pre_stop block to the task",
+    "post_start": "remove it, convert the file, and add a task with a lifecycle block",
+    "pre_stop": "remove it, convert the file, and add a pre_stop block to the task",
     **dict.fromkeys(
         ("mac_address", "credential_spec", "device_cgroup_rules", "provider", "models"), "remove it"
     ),

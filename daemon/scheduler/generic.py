@@ -63,9 +63,9 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         member = deployments.member(group.name, new_id)
         outcome.in_place.extend(in_place(input_.job, alloc, member) for alloc in decision.in_place)
         outcome.queued[group.name] = 0
-        base, older = decision.split_by_version()
-        if base is not None and (old_group := base.group(group.name)) is not None:
-            outcome.add(group.name, placer.of_version(base).place(old_group, older))
+        for base, older in decision.split_by_version():
+            if (old_group := base.group(group.name)) is not None:
+                outcome.add(group.name, placer.of_version(base).place(old_group, older))
         placer.plan.deployment_id = member
         placed = placer.place(group, decision)
         outcome.add(group.name, placed)

@@ -93,7 +93,7 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
         return JobHealth.RESTARTING
     failing = state.services.failing(job.key)
     is_deploying = latest is not None and latest.active
-    if failing >= counts.running and not is_deploying:
+    if failing >= counts.running > _undecided(latest):
         return JobHealth.UNHEALTHY
     if counts.queued or status == DeploymentStatus.FAILED:
         return JobHealth.DEGRADED
@@ -105,6 +105,12 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
     if failing or missing > counts.starting:
         return JobHealth.DEGRADED
     return JobHealth.DEPLOYING if missing > 0 else JobHealth.HEALTHY
+
+
+def _undecided(deployment: Deployment | None) -> int:
+    """How many allocations may still fail their checks because they are starting."""
+    groups = deployment.task_groups.values() if deployment is not None and deployment.active else ()
+    return sum(group.placed_allocs - group.healthy_allocs for group in groups)
 
 
 class HealthIndex:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import JobStatus
 from daemon.model.job import Job, TaskGroup
+from daemon.model.summary import JobSummary
 
 #: versions kept, including the latest.
 VERSIONS_KEPT = 6
@@ -42,6 +43,20 @@ def with_current_counts(spec: Job, stored: Job | None, also: Collection[str] = (
         return replace(group, count=group.scaling.clamped(now.count) if group.scaling else now.count)
 
     return replace(spec, task_groups=tuple(map(kept, spec.task_groups)))
+
+
+def without_unplaced(spec: Job, summary: JobSummary | None) -> Job:
+    """A new version without the instances that autoscaling has found no room for: they would fail its deployment."""
+    if summary is None or not spec.has_targets:
+        return spec
+
+    def placed(group: TaskGroup) -> TaskGroup:
+        counts = summary.summary.get(group.name)
+        if not (group.target and group.scaling and counts and counts.queued):
+            return group
+        return replace(group, count=group.scaling.clamped(min(group.count, counts.running + counts.starting)))
+
+    return replace(spec, task_groups=tuple(map(placed, spec.task_groups)))
 
 
 def trimmed_versions(

@@ -32,6 +32,8 @@ class Replace(msgspec.Struct, frozen=True):
     overlaps: str = ""
     #: the only node that may take it.
     to_node: str = ""
+    #: the version of the job that it runs. None: the newest.
+    version: Job | None = None
 
 
 class GroupDecision(msgspec.Struct):
@@ -49,8 +51,6 @@ class GroupDecision(msgspec.Struct):
     fresh: list[int] = []
     #: numbers of fresh canaries.
     canaries: list[int] = []
-    #: while canaries run: the version from which the other allocations are replaced. None: the newest.
-    base: Job | None = None
     in_place: list[Allocation] = []
     #: failed, to be replaced later: (due, allocation).
     later: list[tuple[int, Allocation]] = []
@@ -85,13 +85,14 @@ class GroupDecision(msgspec.Struct):
         busy = self.placements or self.in_place or self.later or self.migrated or self.delayed
         return not (busy or self.waiting or self.held or self.judging)
 
-    def split_by_version(self) -> tuple[Job | None, GroupDecision]:
-        """The base version, and a new decision with the replacements from it. They are removed from this decision."""
-        older = GroupDecision(self.name)
-        if self.base is not None:
-            older.replacements = [request for request in self.replacements if not request.canary]
-            self.replacements = [request for request in self.replacements if request.canary]
-        return self.base, older
+    def split_by_version(self) -> list[tuple[Job, GroupDecision]]:
+        """Move the replacements that run older versions into one new decision for each version."""
+        older: dict[int, tuple[Job, GroupDecision]] = {}
+        for request in self.replacements:
+            if (job := request.version) is not None:
+                older.setdefault(job.version, (job, GroupDecision(self.name)))[1].replacements.append(request)
+        self.replacements = [request for request in self.replacements if request.version is None]
+        return list(older.values())
 
     @property
     def placements(self) -> int:

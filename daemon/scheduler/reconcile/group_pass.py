@@ -115,8 +115,7 @@ class GroupPass(GroupFacts):
         ran = any(not job.outdated(alloc) for alloc in self.allocs)
         job.deployments.begin(group.name, deployment, total, ran=ran, changing=changing)
         decision.judging = job.deployments.waits_for_health(self.allocs)
-        if deployment.canarying:
-            decision.base = self._base()
+        self._keep_versions()
         decision.stops = [self._as_lost(stop) for stop in decision.stops]
         # surplus allocations are stopped, so nothing waits for them to come back.
         over = {stop.alloc.id for stop in decision.stops}
@@ -150,6 +149,20 @@ class GroupPass(GroupFacts):
         )
         waits = first and any(self.job.changed(alloc) for alloc in self.sets.untainted if not alloc.terminal)
         return deployment.open and not waits
+
+    def _keep_versions(self) -> None:
+        """A drain or a failure must not roll out a version that is not promoted, or whose deployment has failed."""
+        job, requests = self.job, self.decision.replacements
+        if self.deployment.canarying:
+            base = self._base()
+            requests[:] = [each if each.canary else replace(each, version=base) for each in requests]
+        elif self.deployment.failed:
+            requests[:] = [
+                replace(each, version=job.versions.get(each.previous.job_version))
+                if job.changed(each.previous)
+                else each
+                for each in requests
+            ]
 
     def _base(self) -> Job | None:
         """The newest older version that was accepted: it has allocations that are not canaries.

@@ -22,6 +22,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import AllocLoad, ScalingTarget
+from daemon.model.service import Health
 from daemon.server.why.reasons import current_deployment
 from daemon.state.state import State
 
@@ -133,6 +134,11 @@ def facts_of(
     incomplete = (
         f"{missing} of {expected} instances are starting or have no recent metrics" if missing else ""
     )
+    if state.services.failing(job.key) and any(
+        each.status == Health.FAILING for alloc, _ in allocs for each in state.services.of_alloc(alloc.id)
+    ):
+        # a lower count stops the highest numbers, which may be the only instances that work
+        incomplete = "an instance is failing its checks"
     if target.requests:
         routes = sorted({route.id for _, service, _ in group.routed for route in service.routes})
         total = sum(traffic.rates.get(each, 0.0) for each in routes)

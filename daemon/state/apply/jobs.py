@@ -16,7 +16,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
-from daemon.state.job_versions import as_launched, same_spec, with_current_counts
+from daemon.state.job_versions import as_launched, same_spec, with_current_counts, without_unplaced
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 
@@ -42,7 +42,7 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
         if latest is not None and latest.job_version == job.version and is_to_retry(latest):
             draft.put_deployment(replace(latest, retried=True))
     else:
-        source = command.source
+        spec, source = without_unplaced(spec, draft.tables.summaries.get(spec.key)), command.source
         source = source.recounted(command.job, spec) if source and spec.has_targets else source
         job = add_version(draft, stored, spec, source, command.next_launch_ns)
     if any(group.may_complete for group in job.task_groups):

@@ -260,14 +260,19 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
         )
         site.power_off(site.home())
     with running(place / "new", "127.0.140", nodes=1, keys=site.cluster.keys) as new:
+
+        def ready():
+            return [
+                each["ID"]
+                for each in json.loads(new.type("node", "status", "-json"))
+                if each["Status"] == "ready"
+            ]
+
+        own = new.wait("the new node", ready)
         new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
         new.wait("the old node to be down", lambda: new.volume().state == "unavailable")
-
-        def statuses():
-            return sorted(each["Status"] for each in json.loads(new.type("node", "status", "-json")))
-
         # a node of the snapshot is ready until its heartbeat is overdue, and the new one must register again
-        new.wait("only the new node", lambda: statuses() == ["down"] * len(site.cluster.nodes) + ["ready"])
+        new.wait("only the new node", lambda: ready() == own)
         new.type("volume", "restore", "-force", "pg")
         assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
 

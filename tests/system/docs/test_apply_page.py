@@ -67,7 +67,7 @@ def test_a_folder_is_applied_checked_and_pruned(dev_agent):
         a__nomad='variable "word" {}\n' + job("a", "${var.word}", team + 'depends_on { job = "b" }'),
         a__vars='word = "first"',
         b=job("b", top=team),
-        older__nomad=job("older", "2"),
+        older__nomad=job("older", "2").replace('group "g" {', 'group "g" {\ncount = 1'),
     )
     assert "add -yes" in agent.run("apply", folder, check=False).stderr and jobs(agent) == {"older": 0}
     said = agent.run("apply", "-yes", folder).stdout

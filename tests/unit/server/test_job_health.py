@@ -169,6 +169,13 @@ async def test_failing_checks_count(kit):
         for alloc, word in zip(kit.live("web"), expected, strict=True):
             await report(alloc, status)
             assert await health(kit) == word
+    # a deployment that waits for its promotion must not hide an outage
+    await kit.run_and_settle(
+        make_job(count=2, group={"update": UpdateStrategy(canary=1)}, task={"env": {"V": "2"}})
+    )
+    for alloc in kit.live("web"):
+        await report(alloc, Health.FAILING)
+    assert kit.server.context.state.active_deployments() and await health(kit) == "unhealthy"
 
 
 async def test_a_failed_first_deployment_is_reported_although_its_tasks_run(kit):

@@ -12,8 +12,10 @@ from daemon.model.errors import PermissionDenied
 from daemon.model.ingress import IngressReport
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.scaling import AllocLoad
+from daemon.model.service import Health
 from daemon.server.ingress.routes import RouteController
 from tests.support.quotakit import attach, put_quota
+from tests.support.servicekit import instance, offer
 
 TARGET = 'target {\ncpu = 50\ndown_after = "20s"\n}'
 
@@ -145,3 +147,24 @@ async def test_submissions_and_reverts_keep_the_count(site):
 def test_what_would_have_no_effect_is_reported(how, said):
     [found] = parsed(**how).diagnostics
     assert said in found.summary
+
+
+async def test_instances_without_room_do_not_hold_up_a_deployment(site):
+    await site.run(cpu=1300)
+    await site.load(3)
+    assert await site.load(8) == 8
+    await site.run(cpu=1300, mark="2")
+    assert await site.load(8, 25) == 8
+    assert site.state.job("default", "web").stable and {
+        each.job_version for each in site.kit.live("web")
+    } == {1}
+
+
+async def test_a_failing_instance_prevents_scaling_down(site):
+    await site.run(group='\nservice { name = "web" }')
+    await site.load(4)
+    alloc = site.kit.live("web")[0]
+    await offer(site.kit, site.node, alloc, instance(alloc, status=Health.FAILING))
+    assert await site.load(1, 40) == 4 and "failing its checks" in await site.why()
+    await offer(site.kit, site.node, alloc, instance(alloc))
+    assert await site.load(1, 30) == 2

@@ -15,7 +15,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Resources
-from daemon.server.deployments.controller import RESYNC_S
+from daemon.server.deployments.controller import RESYNC_S, DeploymentController
 from daemon.state.commands import DeploymentStatusUpdate
 from tests.support.serverkit import Kit, make_job
 
@@ -268,3 +268,30 @@ async def test_tags_keep_versions_and_jobs(kit):
     assert versions(kit) == [(0, True)]
     gone = await kit.call(api.JOB_TAG, api.JobTagRequest(job_id="web", name="good", unset=True))
     assert gone.tag is None
+
+
+@pytest.mark.parametrize("missed", [None, ClientStatus.RUNNING, ClientStatus.FAILED])
+async def test_a_new_leader_evaluates_only_what_the_old_one_has_missed(kit, monkeypatch, missed):
+    node, state, seen = await kit.node(), kit.server.context.state, []
+    await kit.run_and_settle(web(count=3))
+    first, second, _ = kit.live("web")
+
+    def evaluations():
+        found = state.evals_by_job("default", "web")
+        return sum(
+            each.triggered_by == Trigger.DEPLOYMENT_WATCHER and each.status == "complete" for each in found
+        )
+
+    await kit.report(node, first, ClientStatus.RUNNING, healthy=True)
+    await kit.until("its evaluation", evaluations)
+    successor = DeploymentController(kit.server.context)
+    with monkeypatch.context() as patch:
+        patch.setattr(DeploymentController, "_note_progress", lambda *_: None)
+        patch.setattr(DeploymentController, "_check_soon", lambda *_: None)
+        if missed:
+            await kit.report(node, second, missed, healthy=True)
+    monkeypatch.setattr(successor, "_note_progress", lambda *_: seen.append("progress"))
+    successor.reset()
+    await successor.reconcile()
+    assert bool(seen) == bool(missed)
+    assert state.alloc(second.id).desired_transition.reschedule == (missed == ClientStatus.FAILED)

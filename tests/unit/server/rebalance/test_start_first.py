@@ -132,3 +132,26 @@ async def test_it_is_refused_where_two_allocations_would_share_data(site):
 
 def test_a_client_of_nomad_does_not_lose_the_order():
     assert with_own_fields(sized("web", 1, update=UpdateStrategy()), web()) == web()
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize("event", ["is drained", "fails", "is stopped", "is lost"])
+async def test_a_failed_version_does_not_spread(site, order, event):
+    await site.join(3)
+    await site.run(web(count=2))
+    await site.passes()
+    await site.run(web(101, 2, order=order, progress_deadline_ns=0))
+    await site.passes(3, healthy=False)
+    [old] = [each for each in site.live("web") if each.index == 1]
+    if event == "is drained":
+        await site.drain(old.node_id, 10)
+    elif event == "fails":
+        await site.report(site.nodes[old.node_id], old, ClientStatus.FAILED)
+    elif event == "is stopped":
+        await site.call(api.ALLOC_STOP, api.AllocStopRequest(id=old.id))
+    else:
+        del site.nodes[old.node_id]
+    await site.passes(40)
+    assert [(each.job_version, each.previous_allocation) for each in site.live("web") if each.index == 1] == [
+        (0, old.id)
+    ]
