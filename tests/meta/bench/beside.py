@@ -17,10 +17,12 @@ import time
 import traceback
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from importlib.util import find_spec
 from pathlib import Path
 
 import psutil
 
+from tests.meta.bench import beside_hyperqueue
 from tests.meta.bench import beside_requests as requests
 from tests.meta.bench.beside_agents import CONFIGURED, ENCAMP, OTHER, Product, Running, make_keys, running
 from tests.meta.bench.report import Figure
@@ -179,6 +181,11 @@ class Comparison:
                 )
                 many = requests.dispatch_many(self.sizes["dispatches"], DISPATCHES_LIMIT_S)
                 self.note("dispatches", product, ask(agent, many, DISPATCHES_LIMIT_S + 10))
+        if find_spec("hyperqueue"):
+            for name, value in beside_hyperqueue.measure(
+                self.sizes["dispatches"], self.sizes["tasks"]
+            ).items():
+                print(f"{'':8}{name:<18}{value:>12,.2f} {'ms':<12} HyperQueue", flush=True)
 
     def figures(self) -> list[Figure]:
         """Print the tables of the ratios."""
