@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, JobType, NodeStatus, Trigger
+from daemon.model.enums import ClientStatus, DeploymentStatus, JobType, NodeStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -34,8 +34,12 @@ def eval_input(
     job = versions[0] if versions else None
     is_batch = job is not None and job.type in _BATCH
     allocs = tuple(state.allocs_by_job(namespace, job_id, brief=not _compares_starts(job)))
+    deployment = state.latest_deployment(namespace, job_id)
     if allocs and not is_batch:
-        allocs = _that_matter(allocs)
+        is_unfinished = deployment is not None and deployment.status != DeploymentStatus.SUCCESSFUL
+        allocs = _that_matter(
+            allocs, with_vacancies=is_unfinished and job is not None and job.type == JobType.SERVICE
+        )
     in_use = {alloc.job_version for alloc in allocs}
     old_jobs = tuple(old for old in versions[1:] if old.version in in_use)
     users = [each for each in (planned, job, *old_jobs) if each is not None]
@@ -51,7 +55,7 @@ def eval_input(
         allocs=allocs,
         nodes=nodes,
         losses=losses(allocs, nodes, state.alloc),
-        deployment=state.latest_deployment(namespace, job_id),
+        deployment=deployment,
         failures=failed_on(job, now_ns) if job is not None and failed_on is not None else {},
         volumes=volumes,
         writers={row.id: found for row in volumes if (found := state.volumes.writers(row))},
@@ -109,10 +113,11 @@ def losses(
     return found
 
 
-def _that_matter(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
+def _that_matter(allocs: tuple[Allocation, ...], *, with_vacancies: bool) -> tuple[Allocation, ...]:
     """Without the allocations that no rule needs any more.
 
     If an allocation was replaced while its node was disconnected, its whole chain of replacements stays.
+    `with_vacancies`: a deployment may hold back all placements but replacements, which need their predecessors.
     """
     links: set[str] = set()
     if any(alloc.away_since_ns and alloc.next_allocation for alloc in allocs):
@@ -122,7 +127,11 @@ def _that_matter(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
             while following in by_id and following not in links:
                 links.add(following)
                 following = by_id[following].next_allocation
-    return tuple(alloc for alloc in allocs if alloc.id in links or _matters(alloc))
+    return tuple(
+        alloc
+        for alloc in allocs
+        if alloc.id in links or _matters(alloc) or (with_vacancies and alloc.awaits_replacement)
+    )
 
 
 def _matters(alloc: Allocation) -> bool:

@@ -161,6 +161,16 @@ class Allocation(Wire, frozen=True, kw_only=True):
         return self.desired_description == STOPPED_FOR_VOLUME and not self.next_allocation
 
     @property
+    def awaits_replacement(self) -> bool:
+        """True when it had to leave its node, and nothing has been placed as its successor."""
+        is_forced = self.desired_transition.migrate or bool(self.preempted_by_allocation)
+        return (
+            self.is_lost_without_replacement
+            or self.awaits_volume
+            or (is_forced and self.server_terminal and not self.next_allocation)
+        )
+
+    @property
     def began(self) -> bool:
         """True when at least one of its tasks has ever started."""
         return any(state.started_at_ns for state in self.task_states.values())

@@ -83,8 +83,7 @@ def serving(state: State, job: Job, group: TaskGroup, allocs: list[Allocation]) 
         if each.is_healthy
         or (
             each.client_status == ClientStatus.RUNNING
-            and not is_unhealthy(each)
-            and is_judged(job, group, each)
+            and (_has_recovered(state, each) if is_unhealthy(each) else is_judged(job, group, each))
         )
     ]
     if not group.has_checks:
@@ -94,6 +93,10 @@ def serving(state: State, job: Job, group: TaskGroup, allocs: list[Allocation]) 
         for each in found
         if all(one.status in ("", "passing") for one in state.services.of_alloc(each.id))
     ]
+
+
+def _has_recovered(state: State, alloc: Allocation) -> bool:
+    return any(each.status == "passing" for each in state.services.of_alloc(alloc.id))
 
 
 def is_unhealthy(alloc: Allocation) -> bool:

@@ -172,7 +172,7 @@ class GroupPass(GroupFacts):
         """
         older = [alloc for alloc in canaries.forget_marked(self.allocs) if self.job.outdated(alloc)]
         # what was lost long ago may be of a version that has failed since
-        older = [alloc for alloc in older if not alloc.is_lost_without_replacement] or older
+        older = [alloc for alloc in older if not alloc.awaits_replacement] or older
         version = max((alloc.job_version for alloc in older), default=None)
         base = None if version is None else self.job.versions.get(version)
         return base if base is not None and is_destructive(base, self.job.job, self.group.name) else None
@@ -281,13 +281,13 @@ class GroupPass(GroupFacts):
     def _ended_earlier(self) -> list[Allocation]:
         """Allocations that could not be replaced when they ended; one for each number that is still vacant.
 
-        Lost ones count only while the deployment allows no fresh placements.
+        Lost, drained and preempted ones count only while the deployment allows no fresh placements.
         """
         sets, ended = self.sets, self.ended
         found = {
             alloc.index: alloc
-            for alloc in canaries.forget_marked(sets.ignored)
-            if alloc.awaits_volume or (alloc.is_lost_without_replacement and not self.deployment.open)
+            for alloc in sorted(canaries.forget_marked(sets.ignored), key=lambda each: each.create_index)
+            if alloc.awaits_volume or (alloc.awaits_replacement and not self.deployment.open)
         }
         pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew) if found else ()
         used = {alloc.index for pool in pools for alloc in pool}

@@ -201,13 +201,9 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
         old = [a.id for a in allocs if a.terminal and a.job_version < job.version and _old(a, now_ns, age_ns)]
         return False, old
     going = [alloc for alloc in allocs if _alloc(alloc, job, now_ns, age_ns)]
-    if (
-        job is not None
-        and any(each.is_lost_without_replacement or each.awaits_volume for each in going)
-        and _lacks_room(state, job)
-    ):
+    if job is not None and any(each.awaits_replacement for each in going) and _lacks_room(state, job):
         # while a deployment holds new allocations back, only these records permit the replacements
-        going = [each for each in going if not (each.is_lost_without_replacement or each.awaits_volume)]
+        going = [each for each in going if not each.awaits_replacement]
     if job is not None and not job.stop:
         going = [each for each in going if not _may_be_revived(state, each, now_ns, ages)]
     return len(going) == len(allocs), [each.id for each in going]

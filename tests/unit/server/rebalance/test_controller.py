@@ -10,9 +10,11 @@ from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import EphemeralDisk, MigrateStrategy
 from daemon.model.rebalance import Move
+from daemon.model.service import Health, Service
 from daemon.server.rebalance.rules import NO_ROOM, budget
 from tests.support.httpkit import HttpKit
 from tests.support.movekit import START_FIRST, sized
+from tests.support.servicekit import instance, offer
 
 
 async def grow(site, *jobs, nodes=1):
@@ -130,3 +132,14 @@ async def test_over_http(site):
     await http.put(f"{path}/auto", {"MovesPerHour": 3})
     found = await http.get(path)
     assert (found["Rebalance"]["Moved"], found["MovesPerHour"]) == (1, 3)
+
+
+async def test_an_instance_that_became_healthy_too_late_does_not_block_its_group(site):
+    await grow(site, sized("web", 4, services=(Service(name="web"),)))
+    await site.call(api.ALLOC_STOP, api.AllocStopRequest(id=site.live("web")[0].id))
+    await site.passes(healthy=False)
+    await site.join(2)
+    assert not await planned(site)
+    [late] = [each for each in site.live("web") if not each.is_healthy]
+    await offer(site, site.nodes[late.node_id], late, instance(late, status=Health.PASSING))
+    assert await planned(site)

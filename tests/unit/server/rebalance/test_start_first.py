@@ -155,3 +155,19 @@ async def test_a_failed_version_does_not_spread(site, order, event):
     assert [(each.job_version, each.previous_allocation) for each in site.live("web") if each.index == 1] == [
         (0, old.id)
     ]
+
+
+@pytest.mark.parametrize("canary", [0, 1])
+async def test_what_a_drain_has_forced_out_returns_although_the_deployment_has_failed(site, canary):
+    await site.join(1)
+    await site.run(web())
+    await site.passes()
+    await site.run(web(101, canary=canary, progress_deadline_ns=0))
+    await site.passes(3, healthy=False)
+    await site.drain(site.live("web")[0].node_id, 1)
+    await site.passes(8)
+    assert not ids(site)
+    await site.call(api.SYSTEM_GC, api.SYSTEM_GC.request())
+    await site.join(1)
+    await site.passes()
+    assert [each.job_version for each in site.live("web")] == [0]
