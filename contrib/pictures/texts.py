@@ -19,12 +19,12 @@ SOURCE = """job "billing" {
 }
 """
 
-WHY = """Job "checkout": 2 missing in group "group".
+WHY = """Job "checkout": 2 allocations missing in group "group".
 
 Group "group": 2 of 4 running, 2 missing
-  task 'server' of checkout.group[2] keeps restarting (4): Exit Code: 1.
+  task 'server' of checkout.group[2] keeps restarting (4 restarts): Exit Code: 1.
     | could not connect to db-2:5432: connection refused
-  Its deployment is in progress: 1 of 5 healthy."""
+  The deployment is in progress: 1 of 5 healthy."""
 
 
 def status_of(kind: str, id_: str) -> Report:

@@ -59,7 +59,7 @@ def _missing(plan: PlanContext) -> Ints:
 def _nowhere(plan: PlanContext) -> Check:
     """The check of a job that no node can take now."""
     fleet, missing = plan.fleet, _missing(plan)
-    reason = "no node suits all groups of the colocated job"
+    reason = "no node is feasible for all groups of the colocated job"
     remedy = "add a node with the drivers, volumes, ports and room for all groups, or remove colocate"
     for what, needed, lacks in zip(
         ("MHz of cpu", "MB of memory", "MB of disk"), _total(plan.job), missing, strict=False

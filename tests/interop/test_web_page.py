@@ -177,7 +177,7 @@ def test_a_team_member_finds_and_fixes_a_failing_job(agent, page):
     press(page, "Plan")
     shows(page, WORKS, ".diff")
     press(page, "Run")
-    shows(page, "wait to be promoted", ".why")
+    shows(page, "ready for promotion", ".why")
     confirm(page, "Promote")
     shows(page, "healthy", ".heading")
 

@@ -84,7 +84,7 @@ METRICS: dict[str, Metric] = {
     ),
     "encamp_jobs_without_metrics": Metric("gauge", "Jobs beyond `telemetry.max_jobs`"),
     "encamp_allocations": Metric(
-        "gauge", "Allocations of all jobs; `queued` ones have found no node", ("status",)
+        "gauge", "Allocations of all jobs; `queued` ones have not been placed", ("status",)
     ),
     "encamp_evaluations": Metric("gauge", "Evaluations that are not done, by where they wait", ("state",)),
     "encamp_launches_waiting": Metric("gauge", "Launched jobs that are queued by max_running"),

@@ -48,8 +48,8 @@ def metric_lines(metric: AllocMetric, *, with_advice: bool = True) -> list[str]:
     if metric.nearest_miss is not None and metric.nearest_miss.lacks:
         near = metric.nearest_miss
         name = near.node_name or near.node_id[:8]
-        lines.append(f"Nearest miss: node {name}, which lacks {'; '.join(near.lacks)}")
-    lines += [f"It would be placed if: {suggestion}" for suggestion in metric.suggestions]
+        lines.append(f"Closest match: node {name}: {'; '.join(near.lacks)}")
+    lines += [f"Suggestion: {suggestion}" for suggestion in metric.suggestions]
     return lines
 
 

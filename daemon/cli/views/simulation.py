@@ -80,7 +80,7 @@ def _group(group: GroupResult, verbose: bool) -> list[str]:
     lines: list[str] = []
     name = f"{clean(group.job_id)}/{clean(group.group)}"
     if group.missing:
-        lines += ["", f"{name}: {group.missing} of {many(group.wanted, 'allocation')} found no node"]
+        lines += ["", f"{name}: {group.missing} of {many(group.wanted, 'allocation')} could not be placed"]
         lines += [part for line in group.reasons for part in _wrapped(clean(line))]
     if group.later:
         lines += ["", f"{name}: {group.later} of {many(group.wanted, 'allocation')} would be placed later,"]

@@ -27,7 +27,7 @@ def _group(group: GroupWhy) -> Report:
     if group.canaries:
         heading += f", plus {group.canaries} {'canary' if group.canaries == 1 else 'canaries'}"
     if (done := group.desired - running - group.missing) > 0:
-        heading += f", {done} done"
+        heading += f", {done} complete"
     if group.missing:
         heading += f", {group.missing} missing"
     reasons = list(group.lines)

@@ -111,8 +111,8 @@ function whyCard(why) {
     const lines = group.Lines.filter((line) => !isShown(line));
     return h(".reason",
       h("h3", `Group ${group.Group} `, muted(`${group.Running - group.Canaries} of ${group.Desired} running`)),
-      group.Abandoned && h("p", badge("abandoned"), ` It will not run: ${group.Abandoned}`),
-      chain.length > 0 && h("ol.chain", chain.map((each, at) => h("li", at ? "That waits, because " : "It waits, because ", each))),
+      group.Abandoned && h("p", badge("abandoned"), ` The group will not run: ${group.Abandoned}`),
+      chain.length > 0 && h("ol.chain", chain.map((each, at) => h("li", at ? "That dependency is waiting because " : "The group is waiting because ", each))),
       lines.map((line) => (/^\s*\| /.test(line) ? h("p.quoted", line.replace(/^\s*\| /, "")) : h("p", marked(line)))));
   };
   return h("section.card.why", { class: tone(why.Health), "aria-label": "Why" },

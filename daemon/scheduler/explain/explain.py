@@ -22,9 +22,9 @@ from daemon.model.metrics import AllocMetric
 from daemon.scheduler.reconcile import reschedule
 
 _SHORTAGES = {
-    "cpu": "too little free CPU",
-    "memory": "too little free memory",
-    "disk": "too little free disk",
+    "cpu": "not enough free CPU",
+    "memory": "not enough free memory",
+    "disk": "not enough free disk",
     "allocations": "the node's allocation limit is reached",
     "ports": "too few free dynamic ports",
 }
@@ -70,7 +70,7 @@ def explain_group(job: Job, name: str, metric: AllocMetric, missing: int = 0) ->
     if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
         lines = [f'group "{name}": cannot be placed on {_plural(missing, "node")}']
     else:
-        lines = [f'group "{name}": {missing} of {_plural(count, "allocation")} found no node']
+        lines = [f'group "{name}": {missing} of {_plural(count, "allocation")} could not be placed']
     lines.extend(f"  {line}" for line in explain_metric(job, metric))
     return lines
 
@@ -78,7 +78,7 @@ def explain_group(job: Job, name: str, metric: AllocMetric, missing: int = 0) ->
 def explain_metric(job: Job, metric: AllocMetric) -> list[str]:
     """What excluded the nodes, the nearest miss, and what would help."""
     if metric.quota_exhausted:
-        advice = "would help: raise the quota, ask for less, or stop other allocations that count towards it"
+        advice = "suggestion: raise the quota, request fewer resources, or stop other allocations that count towards it"
         nodes = explain_metric(job, replace(metric, quota_exhausted=())) if metric.nodes_registered else []
         return [*metric.quota_exhausted, advice, *nodes]
     lines = _location(job, metric)
@@ -89,10 +89,10 @@ def explain_metric(job: Job, metric: AllocMetric) -> list[str]:
         lines.append(f"{_plural(count, 'node')} exhausted: {words}")
     near = metric.nearest_miss
     if near is not None and near.lacks:
-        lines.append(f'nearest miss: node "{near.node_name or near.node_id[:8]}": {"; ".join(near.lacks)}')
-    lines.extend(f"would help: {text}" for text in metric.suggestions)
+        lines.append(f'closest match: node "{near.node_name or near.node_id[:8]}": {"; ".join(near.lacks)}')
+    lines.extend(f"suggestion: {text}" for text in metric.suggestions)
     if near is not None and not metric.suggestions:
-        lines.append("no single change would place it")
+        lines.append("no single change would make the allocation fit")
     return lines
 
 
@@ -100,15 +100,16 @@ def _location(job: Job, metric: AllocMetric) -> list[str]:
     if metric.nodes_registered == 0 and metric.nodes_in_pool == 0:
         return ["no node has joined the cluster"]
     if metric.nodes_in_pool == 0:
-        return [f'none of {_plural(metric.nodes_registered, "node")} is in node pool "{job.node_pool}"']
+        return [f'node pool "{job.node_pool}" has no nodes (the cluster has {metric.nodes_registered})']
     if metric.nodes_in_datacenters == 0:
         asked = ", ".join(f'"{glob}"' for glob in job.datacenters)
-        return [f"none of {_plural(metric.nodes_in_pool, 'node')} is in a datacenter matching {asked}"]
+        return [f"no node is in a datacenter matching {asked} (the node pool has {metric.nodes_in_pool})"]
     if not metric.nodes_not_ready:
         return []
     states = ", ".join(f"{count} {state}" for state, count in sorted(metric.nodes_not_ready.items()))
     total = _plural(metric.nodes_in_datacenters, "node")
-    return [f"of {total} in the job's datacenters, these accept no new allocations: {states}"]
+    unavailable = sum(metric.nodes_not_ready.values())
+    return [f"{unavailable} of {total} in the job's datacenters cannot accept new allocations: {states}"]
 
 
 def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
@@ -122,15 +123,17 @@ def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
                 else "retry"
             )
             return [f"the next evaluation is due in {wait} ({why})"]
-        return ["its evaluation is waiting for a scheduler worker"]
+        return ["the evaluation is waiting for a scheduler worker"]
     if status == EvalStatus.FAILED:
-        return [f"its evaluation failed: {evaluation.status_description or 'no reason was given'}"]
+        return [f"the evaluation failed: {evaluation.status_description or 'no reason was given'}"]
     if status == EvalStatus.CANCELED:
         return [
-            f"its evaluation was canceled: {evaluation.status_description or 'a newer one took its place'}"
+            f"the evaluation was canceled: {evaluation.status_description or 'a newer one took its place'}"
         ]
     if evaluation.triggered_by == Trigger.MAX_PLAN_ATTEMPTS and status == EvalStatus.BLOCKED:
-        return ["its plans kept conflicting with those of other jobs; the scheduler retries every minute"]
+        return [
+            "the job's plans kept conflicting with those of other jobs; the scheduler retries every minute"
+        ]
     return []
 
 

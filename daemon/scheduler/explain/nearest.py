@@ -17,6 +17,7 @@ from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES
 from daemon.model.metrics import AllocMetric, NearestMiss
 from daemon.model.policies import Constraint
+from daemon.model.wording import many
 from daemon.scheduler.explain.report import GroupView, build_metric, capacity_checks, distinct_checks
 from daemon.scheduler.explain.unit_lack import core_words, device_words
 from daemon.scheduler.fit.feasible import Check
@@ -108,45 +109,43 @@ class Shortfall:
     def _lack(self, check: Check, row: int) -> str:
         fleet, kind = self.fleet, check.kind
         if kind == "pool":
-            return f'it is in node pool "{fleet.pool.get(row)}", the job requires "{check.subject}"'
+            return f'the node is in node pool "{fleet.pool.get(row)}", but the job requires "{check.subject}"'
         if kind == "datacenter":
             asked = ", ".join(check.subject)
-            return f'it is in datacenter "{fleet.datacenter.get(row)}", the job requires {asked}'
+            return f'the node is in datacenter "{fleet.datacenter.get(row)}", but the job requires {asked}'
         if kind == "state":
-            return f"it is {STATE_WORDS[int(fleet.state[row])]}"
+            return f"the node is {STATE_WORDS[int(fleet.state[row])]}"
         if kind == "constraint":
             return f"constraint {check.reason}: {self._has(check.subject, row)}{self._suffix(check.subject, row)}"
         if kind == "driver":
-            return f"it has no driver {check.subject}"
+            return f"driver {check.subject} is missing"
         if kind == "driver_health":
-            return f"its driver {check.subject} is unhealthy"
+            return f"driver {check.subject} is unhealthy"
         if kind == "version":
-            return f"its agent is too old to support {check.subject}"
+            return f"the node's agent is too old to support {check.subject}"
         if kind in ("csi", "colocate", "binding"):
             return check.reason
         if kind == "volume":
-            return f'it offers no host volume "{check.subject}"'
+            return f'the node has no host volume "{check.subject}"'
         if kind == "volume_access":
-            return f'its host volume "{check.subject}" is read-only, the group requires write access'
+            return f'host volume "{check.subject}" is read-only, but the group requires write access'
         if kind in _VOLUME_LACKS:
             return _VOLUME_LACKS[kind].format(subject=check.subject)
         if kind == "network":
             column = fleet.column(f"attr.network.{check.subject}.problem")
             why = column.get(row) if column is not None else None
-            return f'it has no network of mode "{check.subject}"' + (f": {why}" if why else "")
+            return f'the node does not support network mode "{check.subject}"' + (f": {why}" if why else "")
         if kind == "host_network":
-            return f'it has no host network "{check.subject}"'
+            return f'the node has no host network "{check.subject}"'
         if kind == "distinct_hosts":
-            return "it already runs an allocation of the job (distinct_hosts)"
+            return "the node already runs an allocation of the job (distinct_hosts)"
         if kind == "distinct_property":
-            return (
-                f"its value of {check.subject.constraint.l_target} is used up or missing (distinct_property)"
-            )
+            return f"the node's value of {check.subject.constraint.l_target} is used up or missing (distinct_property)"
         if kind == "port":
             return f"port {check.subject} is in use"
         if kind == "ports":
             free = int(self.view.ranker.working.free_dynamic[row])
-            return f"it has {free} free dynamic ports, {check.subject} are needed"
+            return f"dynamic ports: {free} free, {check.subject} needed"
         if kind in ("cores", "free_cores"):
             return core_words(self.view.ranker.working, row, check.subject)
         if kind in ("device", "free_device"):
@@ -191,7 +190,7 @@ class Shortfall:
                 text += f", or free {check.subject - most} {_UNITS[kind]} there: running allocations are not preempted"
             return text
         if kind == "allocations":
-            return f"raise the limit of allocations on {name}, or add a node"
+            return f"raise the allocation limit on {name}, or add a node"
         if kind == "pool":
             pool = self.fleet.pool.get(int(rows[0]))
             return f'change node_pool from "{check.subject}" to "{pool}" ({nodes} there would be feasible)'
@@ -205,14 +204,14 @@ class Shortfall:
             return f"{remedy}; that would make {nodes} feasible"
         if kind == "constraint":
             if self._suffix(check.subject, int(rows[0])):
-                return (
-                    f'write operator = "semver" in the constraint {check.reason} ({nodes} would be feasible)'
-                )
+                return f'set operator = "semver" in the constraint {check.reason} ({nodes} would be feasible)'
             return f"drop or relax the constraint {check.reason} ({nodes} would be feasible)"
+        if kind == "free_cores":
+            return f"free {many(check.subject, 'core')} on {name}, or add a node"
         if kind == "port":
             return f"free port {check.subject} on {name}, or use a dynamic port"
         if kind == "ports":
-            return f"widen the range of dynamic ports of {name}, or request fewer ports"
+            return f"widen the dynamic port range of {name}, or request fewer ports"
         return _SIMPLE[kind].format(subject=check.subject, name=name, nodes=nodes)
 
     def _name(self, row: int) -> str:
@@ -220,13 +219,13 @@ class Shortfall:
 
 
 _VOLUME_LACKS = {
-    "volume_offline": 'its host volume "{subject}" is offline for a move, restore or backup',
+    "volume_offline": 'host volume "{subject}" is offline for a move, restore or backup',
     "volume_elsewhere": "the data is in the host volume {subject}",
-    "volume_sticky": 'its host volume "{subject}" is static: sticky needs a dynamic volume',
-    "volume_state": 'its host volume "{subject}" is not ready',
-    "volume_mode": 'its host volume "{subject}" does not offer the requested access and attachment mode',
-    "volume_writer": 'another group writes to its host volume "{subject}"',
-    "single_writer": "another allocation of the group is the single writer of its host volume",
+    "volume_sticky": 'host volume "{subject}" is static: sticky needs a dynamic volume',
+    "volume_state": 'host volume "{subject}" is not ready',
+    "volume_mode": 'host volume "{subject}" does not offer the requested access and attachment mode',
+    "volume_writer": 'another group writes to host volume "{subject}"',
+    "single_writer": "another allocation of the group is the single writer of the host volume",
     "volume_claim": 'the volume "{subject}" that the group has claimed is on another node',
 }
 
@@ -243,21 +242,20 @@ _SIMPLE = {
     "volume_writer": 'stop the other group that writes to "{subject}" on {name}, or request the volume read-only',
     "single_writer": "create the volume on another node, lower the count, or request another access_mode",
     "volume_claim": 'free capacity on the node that has the claimed volume "{subject}"',
-    "driver": "add a node with driver {subject}, or enable or install it on {name} (only that is missing on {nodes})",
-    "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
-    "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
-    "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',
+    "driver": "add a node with driver {subject}, or enable or install it on {name} ({nodes} would be feasible)",
+    "driver_health": "repair driver {subject} on {name} ({nodes} would be feasible)",
+    "version": "upgrade encamp on {name}: its agent does not support {subject} ({nodes} would be feasible)",
+    "volume": 'add host volume "{subject}" on {name} ({nodes} would be feasible)',
     "volume_elsewhere": (
-        "bring the volume {subject} to {name} with `encamp volume move` or, if its node is lost, `encamp volume "
+        "move the volume {subject} to {name} with `encamp volume move` or, if its node is lost, `encamp volume "
         "restore -force`"
     ),
     "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
-    "cores": "request fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
-    "free_cores": "free {subject} cores on {name}, or add a node",
-    "device": "add a node with the devices, or repair those of {name} (only that is missing on {nodes})",
+    "cores": "request fewer cores, or add a node that has {subject} ({nodes} would be feasible)",
+    "device": "add a node with the devices, or repair those of {name} ({nodes} would be feasible)",
     "free_device": "free the devices that are in use on {name}, or add a node with more",
-    "host_network": 'configure host_network "{subject}" on {name} (only that is missing on {nodes})',
-    "network": 'offer a network of mode "{subject}" on {name}',
+    "host_network": 'configure host_network "{subject}" on {name} ({nodes} would be feasible)',
+    "network": 'enable network mode "{subject}" on {name}',
     "distinct_hosts": "add a node, lower the count, or drop distinct_hosts (the job is on {nodes} already)",
     "distinct_property": "add a node with a new value, or raise the limit of distinct_property",
 }

@@ -6,6 +6,7 @@ import numpy as np
 
 from daemon.fleet.units import NO_CORES, core_unit, device_unit
 from daemon.model.resources import DeviceRequest
+from daemon.model.wording import many
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.fit.unit_ask import UnitAsk, choose_units, healthy, offers, serves
 from daemon.scheduler.rank.ranker import Ranker
@@ -40,9 +41,9 @@ def core_words(working: Working, row: int, wanted: int) -> str:
     usable, mhz = working.fleet.units.cores.get(row, NO_CORES)
     free = sum(not working.units.taken(row, core_unit(core)) for core in usable)
     if free < wanted:
-        return f"it has {free} free cores of {len(usable)}, {wanted} are needed"
+        return f"cores: {free} free of {len(usable)}, {wanted} needed"
     rest = int(working.fleet.capacity[0, row] - working.used[0, row])
-    return f"{wanted} cores are {wanted * mhz} MHz there, {max(0, rest)} MHz are free"
+    return f"cpu: {max(0, rest)} MHz free, {wanted * mhz} needed for {many(wanted, 'core')}"
 
 
 def device_words(working: Working, row: int, ask: UnitAsk) -> str:
@@ -52,16 +53,16 @@ def device_words(working: Working, row: int, ask: UnitAsk) -> str:
         good = [device for device in devices if serves(device, request)]
         works = max((len(healthy(device)) for device in good), default=0)
         if works < request.count:
-            return f"it has {works} healthy {asked(request)}, {request.count} are needed"
+            return f"{asked(request)}: {works} healthy, {request.count} needed"
         free = max(
             sum(not working.units.taken(row, device_unit(device.key, one)) for one in healthy(device))
             for device in good
         )
         if free < request.count:
-            return f"{free} of its {works} healthy {asked(request)} are free, {request.count} are needed"
-    return "its devices satisfy each request, but not all requests at once"
+            return f"{asked(request)}: {free} free of {works} healthy, {request.count} needed"
+    return "the node's devices satisfy each request, but not all requests at once"
 
 
 def asked(request: DeviceRequest) -> str:
     """The request in words."""
-    return request.name + (" that match the constraints" if request.constraints else "")
+    return request.name + (" matching the constraints" if request.constraints else "")

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from daemon.model.base import NS_PER_S
 from daemon.model.node import Node, NodeQuarantine
 from daemon.model.scheduler_config import OBSERVE, OFF, QuarantineConfig
+from daemon.model.wording import many
 from daemon.server.quarantine.scores import Blame, FailureScores
 
 Marks = dict[str, NodeQuarantine | None]
@@ -94,8 +95,8 @@ def _pool(
             held_back = "observing only"
         elif place >= most:
             held_back = (
-                f"at most {most} of the {serving} nodes of pool {name!r} may be, by the share of "
-                f"{config.share_percent}%"
+                f"the quarantine limit of pool {name!r} is {most} of {many(serving, 'node')} "
+                f"({config.share_percent}%)"
             )
         mark = suspect.node.quarantine
         if mark is None:

@@ -21,6 +21,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.tasks import REQUESTED, EventType, TaskState
+from daemon.model.wording import many
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.job_health import counts_of, failures_of, health_of, revert_notice
 from daemon.server.job_kinds import is_parent, is_system
@@ -141,7 +142,7 @@ def _of_parent(state: State, job: Job, answer: JobWhyResponse, now_ns: int) -> J
         cause = cause or next(
             (f" ({each.desired_description})" for each in allocs if each.desired_description), ""
         )
-        headline = f"its last launch, {run.job_id}, failed{cause}. It is {headline}"
+        headline = f"the last launch, {run.job_id}, failed{cause}. {headline[0].upper()}{headline[1:]}"
     for each in row.runs if row is not None else ():
         launch = None if each.outcome else state.job(job.namespace, each.job_id)
         if launch is not None and launch.status == JobStatus.PENDING:
@@ -149,7 +150,7 @@ def _of_parent(state: State, job: Job, answer: JobWhyResponse, now_ns: int) -> J
             if waiting.health == JobHealth.BLOCKED:
                 answer, headline = (
                     replace(answer, groups=waiting.groups),
-                    f"its launch {launch.id} cannot be placed.",
+                    f"launch {launch.id} cannot be placed.",
                 )
                 break
     return replace(
@@ -165,17 +166,17 @@ def _of_rollout(state: State, job: Job) -> str:
     row = state.table("rollouts").get(job.key)
     if row is None or not row.is_open or not row.description:
         return ""
-    return f"its {'next version' if row.job is not None else 'deployment'} is {row.phase}: {row.description}."
+    return f"the {'next version' if row.job is not None else 'deployment'} is {row.phase}: {row.description}."
 
 
 def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:
     """The headline of a job that is stopped, or whose evaluation has not finished; "" for any other."""
     if job.stop:
-        return f"stopped (version {job.version}); run it again to start it."
+        return f"stopped (version {job.version}); run the job again to start it."
     waiting = [e for e in evals if e.status == EvalStatus.PENDING and not e.wait_until_ns]
     if waiting and state.scheduler_config.pause_eval_broker:
         return "evaluations are paused by an operator (pause_eval_broker); this job's evaluation is waiting."
-    return f"its evaluation {waiting[0].id[:8]} is not finished yet." if waiting else ""
+    return f"evaluation {waiting[0].id[:8]} has not finished yet." if waiting else ""
 
 
 def _overlap_lines(live: list[Allocation]) -> list[str]:
@@ -195,24 +196,30 @@ def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bo
         running = sum(group.running for group in groups)
         if job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD:
             undone = sum(group.missing for group in groups)
-            cut = f"it has ended, but {undone} stopped before completing and will not be rescheduled automatically."
-            return cut if undone else "it has completed."
+            cut = (
+                f"the job has finished, but {many(undone, 'allocation')} stopped before completing and will "
+                "not be rescheduled automatically."
+            )
+            return cut if undone else "the job has completed."
         if health == JobHealth.DEPLOYING:
-            return f"{running} running; the deployment of version {job.version} has not finished yet."
+            return (
+                f"{many(running, 'allocation')} running; the deployment of version {job.version} has "
+                "not finished yet."
+            )
         if health == JobHealth.RESTARTING:
-            return f"{running} running, but a task was restarted a moment ago."
-        return f"healthy: {running} running."
+            return f"{many(running, 'allocation')} running, but a task was restarted a moment ago."
+        return f"healthy: {many(running, 'allocation')} running."
     where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
     if all(group.waits_for for group in bad):
-        return f"{where} {'waits' if len(bad) == 1 else 'wait'} for dependencies."
+        return f"{where} {'is' if len(bad) == 1 else 'are'} waiting for dependencies."
     if missing := sum(group.missing for group in bad):
-        return f"{missing} missing in {where}."
+        return f"{many(missing, 'allocation')} missing in {where}."
     if any(group.metric for group in bad):
         failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
         return f"all allocations are running, but {where} {failure}."
     if behind:
         return f"all allocations are running, but not all of them are at version {job.version}."
-    return f"nothing is missing, but there is a problem in {where}."
+    return f"no allocations are missing, but there is a problem in {where}."
 
 
 def _group(
@@ -296,7 +303,7 @@ def _latest_metric(evals: list[Evaluation], group: str) -> AllocMetric | None:
 def _failed_evaluation_lines(evals: list[Evaluation], metric: AllocMetric | None) -> list[str]:
     if not evals or metric is not None or evals[0].status != EvalStatus.FAILED:
         return []
-    reason = evals[0].status_description or "without a description"
+    reason = evals[0].status_description or "no reason was given"
     return [f"The last evaluation ({evals[0].id[:8]}) failed: {reason}. It will be retried automatically."]
 
 
@@ -320,11 +327,11 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
         if alloc.client_status == ClientStatus.PENDING and alloc.id in due:
             lines.append(
                 f"{where} was lost with its node before it started, like its predecessor: the job may be "
-                f"crashing its nodes. Another node is tried {due[alloc.id]}"
+                f"crashing its nodes. Another node will be tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
             first, *source = _main_event_lines(alloc) or _setup_lines(alloc) or ["its node has not reported"]
-            lines += [f"{where} is placed and not started yet: {first}", *source]
+            lines += [f"{where} is placed but has not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)
             first, *source = _main_event_lines(alloc) or [alloc.client_description]
@@ -370,7 +377,7 @@ def _restarting(alloc: Allocation) -> list[str]:
             said = ". ".join(dict.fromkeys(filter(None, (why, last))))
             is_requested = state.cause is not None and REQUESTED in state.cause.details
             count = 0 if is_requested else state.policy_restarts
-            doing = f"keeps restarting ({count})" if count else "is being restarted"
+            doing = f"keeps restarting ({many(count, 'restart')})" if count else "is being restarted"
             words.append(f"task {name!r} of {alloc.name} ({alloc.id[:8]}) {doing}: {said}")
             words += [*source, *_quoted(state)]
     return words
@@ -386,7 +393,7 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
         return f"; it will be replaced {due[alloc.id]}"
     policy = group.reschedule_policy
     if policy is None or (not policy.unlimited and policy.attempts == 0):
-        return "; its reschedule policy does not replace it"
+        return "; the reschedule policy allows no replacement"
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
 
 
@@ -417,11 +424,16 @@ def with_dependencies(
     for group, shown in zip(job.task_groups, groups, strict=True):
         if latest is not None and group.name in latest.abandoned:
             reason = latest.abandoned[group.name]
-            shown = replace(shown, lines=(f"It will not run: {reason}", *shown.lines), abandoned=reason)
+            shown = replace(
+                shown, lines=(f"The group will not run: {reason}", *shown.lines), abandoned=reason
+            )
         elif (
             latest is not None and group.name in latest.awaited and (gate := gates.of(job, group)) is not None
         ):
-            lines = [f"It waits: {gate.chain[0]}", *(f"  because {link}" for link in gate.chain[1:])]
+            lines = [
+                f"The group is waiting: {gate.chain[0]}",
+                *(f"  because {link}" for link in gate.chain[1:]),
+            ]
             # the groups of this job have their own sections
             if (
                 gate.cause is not None

@@ -45,7 +45,9 @@ async def with_proxies(answer: JobWhyResponse, state: State, job: Job, to_node: 
         replace(each, lines=(*each.lines, *(line for group, line in sorted(found) if group == each.group)))
         for each in answer.groups
     )
-    headline = "nothing is missing, but the service mesh has a problem." if answer.ok else answer.headline
+    headline = (
+        "no allocations are missing, but the service mesh has a problem." if answer.ok else answer.headline
+    )
     return replace(answer, ok=False, headline=headline, groups=groups)
 
 

@@ -21,6 +21,7 @@ from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
 from daemon.model.scopes import ALL
 from daemon.model.service import Health
+from daemon.model.wording import many
 from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
@@ -85,9 +86,9 @@ def with_deployment(
         return found
     if deployment.status == DeploymentStatus.FAILED:
         # the allocations of a system job belong to their nodes, and are replaced there
-        then = "updates no more nodes" if is_system(job) else "places nothing more"
+        then = "will update no more nodes" if is_system(job) else "will place no more allocations"
         line = (
-            f"Its deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and {then}. "
+            f"The deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and {then}. "
             "Run the job again to retry, change it, or use `encamp job revert`."
         )
         return replace(found, lines=(*found.lines, line))
@@ -109,17 +110,17 @@ def with_deployment(
 def _progress(state: State, deployment: Deployment, group: GroupDeployment, now_ns: int) -> str:
     short = deployment.id[:8]
     if deployment.status == DeploymentStatus.PAUSED:
-        return f"Its deployment is paused; `encamp deployment resume {short}` resumes it."
+        return f"The deployment is paused; `encamp deployment resume {short}` resumes it."
     healthy = f"{group.healthy_allocs} of {group.desired_total} healthy"
     if group.desired_canaries and not group.promoted:
         if deployment.is_promotable:
-            return f"Its canaries are healthy and wait to be promoted: `encamp deployment promote {short}`."
+            return f"The canaries are healthy and ready for promotion: `encamp deployment promote {short}`."
         healthy = f"{group.healthy_allocs} of {group.desired_canaries} canaries healthy"
         if group.healthy_allocs >= group.desired_canaries:
-            return f"Its deployment is in progress: {healthy}."
+            return f"The deployment is in progress: {healthy}."
     by_ns = group.require_progress_by_ns
-    deadline = f" Without progress it fails {_when(state, by_ns, now_ns)}." if by_ns else ""
-    return f"Its deployment is in progress: {healthy}.{deadline}"
+    deadline = f" Without progress, it will fail {_when(state, by_ns, now_ns)}." if by_ns else ""
+    return f"The deployment is in progress: {healthy}.{deadline}"
 
 
 def with_checks(state: State, found: GroupWhy, allocs: Iterable[Allocation]) -> GroupWhy:
@@ -132,8 +133,8 @@ def with_checks(state: State, found: GroupWhy, allocs: Iterable[Allocation]) -> 
         if bad:
             names = ", ".join(sorted({each.service_name for each in bad}))
             lines.append(
-                f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]}) runs, but the checks "
-                f"of {names} fail; `encamp alloc checks {alloc.id[:8]}` shows their results"
+                f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]}) is running, but the "
+                f"checks of {names} are failing; `encamp alloc checks {alloc.id[:8]}` shows their results"
             )
     return replace(found, lines=(*found.lines, *lines)) if lines else found
 
@@ -152,9 +153,10 @@ def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocati
     due = release_times(lost, state.scheduler_config.mass_loss_share_percent, state.time_ns)
     until_ns = state.calendar.day_ns(max(due[alloc.node_id] for alloc in mine))
     line = (
-        f"{found.running - running} of {found.desired} run. The replacements of {len(mine)} wait until "
+        f"{found.running - running} of {found.desired} running. Replacing {many(len(mine), 'allocation')} "
+        "is delayed until "
         f"{datetime.fromtimestamp(until_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ} at the latest, because "
-        f"{lost.gone} of {lost.nodes} nodes vanished at once; allocations on nodes that reconnect by then keep "
+        f"{lost.gone} of {lost.nodes} nodes were lost at once; allocations on nodes that reconnect by then keep "
         f"running. `encamp job eval {shlex.quote(job.id)}` replaces them now."
     )
     return replace(
@@ -190,7 +192,7 @@ def disk_lines(state: State, job: Job, metric: AllocMetric | None) -> list[str]:
     if metric is None or STATE_WORDS[DISK_FULL] not in metric.nodes_not_ready:
         return []
     full = (
-        f"node {_name(node)} takes no new work: {node.disk_problem}"
+        f"node {_name(node)} accepts no new allocations: {node.disk_problem}"
         for node in state.nodes()
         if state_of(node) == DISK_FULL and job.node_pool in (ALL, node.node_pool)
     )
@@ -221,15 +223,15 @@ def driver_lines(state: State, job: Job, group: str, metric: AllocMetric | None)
 def _out(state: State, node: Node) -> str:
     assert node.quarantine is not None
     return (
-        f"node {_name(node)} is quarantined since {_since(state, node)}: {node.quarantine.reason}; `encamp node "
-        f"eligibility -enable {node.id[:8]}` ends the quarantine"
+        f"node {_name(node)} has been quarantined since {_since(state, node)}: {node.quarantine.reason}; "
+        f"`encamp node eligibility -enable {node.id[:8]}` ends the quarantine"
     )
 
 
 def _suspicious(state: State, node: Node) -> str:
     assert node.quarantine is not None
     return (
-        f"node {_name(node)}, at {_since(state, node)}: {node.quarantine.reason}; it would be quarantined, but for: "
+        f"node {_name(node)}, at {_since(state, node)}: {node.quarantine.reason}; the node is not quarantined: "
         f"{node.quarantine.held_back}"
     )
 
@@ -256,27 +258,29 @@ def queued_reason(state: State, job: Job) -> str:
     mine = (-job.priority, job.create_index)
     ahead = sum(1 for each in waiting if (-each.priority, each.create_index) < mine)
     return (
-        f"queued: {running} launches of {parent.id} are running, max_running is {parent.max_running}, and "
-        f"{ahead} are ahead of it."
+        f"queued: {parent.id} has {_launch_count(running)} running (max_running is {parent.max_running}), and "
+        f"{ahead} queued ahead of this one."
     )
 
 
 def of_launches(state: State, parent: Job) -> str:
     """The text for a job that does not run itself: what its launches do."""
     running, waiting = _launches(state, parent)
-    by = "cron" if parent.periodic is not None else "dispatch"
+    kind = "periodic" if parent.periodic is not None else "parameterized"
     queued = f", {len(waiting)} queued" if waiting else ""
     limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
-    return (
-        f"launched by {by}, not run itself: {running} launches running{queued}{limit}{_due(state, parent)}."
-    )
+    return f"the job is {kind}, with {_launch_count(running)} running{queued}{limit}{_due(state, parent)}."
+
+
+def _launch_count(count: int) -> str:
+    return "1 launch" if count == 1 else f"{count} launches"
 
 
 def _due(state: State, parent: Job) -> str:
     row = state.launches(*parent.key)
     if parent.periodic is None or row is None or not row.next_ns:
         return ""
-    return f"; the next is due at {datetime.fromtimestamp(row.next_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    return f"; the next launch is due at {datetime.fromtimestamp(row.next_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _launches(state: State, parent: Job) -> tuple[int, list[Job]]:
@@ -302,4 +306,4 @@ def limit_lines(job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> lis
     left = group.count - len(done) - len(busy)
     if left <= 0 or len(busy) < group.max_running:
         return []
-    return [f"{left} queued: max_running lets {group.max_running} run at once."]
+    return [f"{many(left, 'allocation')} queued: max_running allows {group.max_running} at a time."]

@@ -22,7 +22,7 @@ def test_canaries_that_wait_for_promotion_are_named() -> None:
     cluster = Cluster()
     cluster.submit(service(3))
     cluster.run(60)
-    assert said(cluster) == "healthy: 3 running."
+    assert said(cluster) == "healthy: 3 allocations running."
     cluster.submit(service(3, cpu=600, canary=1))
     cluster.run(60)
     text = said(cluster)
@@ -38,7 +38,7 @@ def test_a_rollout_says_how_far_it_is_and_why_it_went_no_further() -> None:
     cluster.fails = lambda alloc: alloc.job_version == 1
     cluster.submit(service(3, cpu=600, canary=1, progress_deadline_ns=60 * SECOND))
     cluster.run(10)
-    assert "0 of 1 canaries healthy. Without progress it fails in " in said(cluster)
+    assert "0 of 1 canaries healthy. Without progress, it will fail in " in said(cluster)
     assert "promote" not in said(cluster)
     cluster.run(300)
     assert cluster.rollout().status == DeploymentStatus.FAILED

@@ -99,7 +99,7 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
     wait_for("the work of the first nodes to be given up", lambda: len(given_up()) >= FEW, 30, site.told)
     # their replacements are not waited for: they may be placed on the last node of the rack before it is down
     why = site.cluster.run("job", "why", "web").stdout
-    assert f"because {len(rack)} of {NODES} nodes vanished at once" in why
+    assert f"because {len(rack)} of {NODES} nodes were lost at once" in why
     replaced = given_up()
     assert len(replaced) == FEW and {place.alloc for place in new_since(site, before)} <= replaced
     site.net.heal()

@@ -66,7 +66,7 @@ def test_jobs_take_turns_with_the_only_device(make_agent: AgentFactory, gadget: 
     submit(agent, "first")
     has_device(agent, "first")
     submit(agent, "second")
-    waits(agent, "second", "0 of its 1 healthy acme/gadget", "are free, 1 are needed")
+    waits(agent, "second", "acme/gadget", ": 0 free of 1 healthy, 1 needed")
 
     status = agent.run("node", "status", "-self", "-stats").stdout
     assert "acme/gadget/m1  g0" in status and "7/100 %" in status

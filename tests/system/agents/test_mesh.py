@@ -222,7 +222,9 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         log.rmdir()
         wait_for("another proxy", lambda: {each.pid for each in proxies(tmp_path)} - pids, detail=told)
         hear(f"two {SECRET}")
-        wait_for("health", lambda: "healthy: 1 running" in encamp("job", "why", "web"), detail=told)
+        wait_for(
+            "health", lambda: "healthy: 1 allocation running" in encamp("job", "why", "web"), detail=told
+        )
 
         encamp("namespace", "apply", "shop")
         submit(job("web", "node1", tmp_path / "client.py", tmp_path / "foreign", FRONT_END, namespace="shop"))

@@ -72,7 +72,7 @@ def test_a_node_that_ruins_its_work_is_named_quarantined_avoided_and_released(
     assert named["HeldBack"] == "observing only" and "of 3 jobs failed there" in named["Reason"]
     assert "no (observing only)" in server.run("node", "status", bad).stdout
     why = server.run("job", "why", "web", check=False).stdout
-    assert "it would be quarantined" in why and "observing only" in why
+    assert "the node is not quarantined" in why and "observing only" in why
 
     # one of one would be all there is
     server.run("operator", "scheduler", "set-config", "-quarantine", "on", "-quarantine-share", "50")
@@ -85,9 +85,7 @@ def test_a_node_that_ruins_its_work_is_named_quarantined_avoided_and_released(
     none = ("operator", "scheduler", "set-config", "-quarantine-half-life", "0s")
     refused = server.run(*none, check=False)
     assert refused.returncode == 1 and "half-life" in refused.stderr
-    wait_for(
-        "the share to hold it back", lambda: "at most 0 of the 1" in str(record()["Quarantine"]), limit_s=30
-    )
+    wait_for("the share to hold it back", lambda: "is 0 of 1 node" in str(record()["Quarantine"]), limit_s=30)
     good = node_of(joined(make_agent, server, "second"))
     wait_for("the quarantine", lambda: stub(bad)["Quarantine"], limit_s=30, detail=server.tail)
     listed = server.run("node", "status").stdout

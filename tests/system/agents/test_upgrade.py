@@ -162,7 +162,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
 
         def reason(name: str = name) -> str:
             said = cluster.run("job", "why", name).stdout
-            return "" if "is not finished yet" in said else said
+            return "" if "not finished yet" in said else said
 
         why = wait_for("the reason", reason)
         assert "too old to support" in why or "upgrade encamp" in why or "does not know" in why, why

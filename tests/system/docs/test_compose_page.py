@@ -102,7 +102,10 @@ def test_files_secrets_names_and_the_check_of_an_image(agent, private_engine):
 
     agent.run("job", "run", "-detach", "-name", "a", file)
     wait_for(
-        "the check", lambda: "checks of first fail" in agent.run("job", "why", "a").stdout, 60, agent.tail
+        "the check",
+        lambda: "checks of first are failing" in agent.run("job", "why", "a").stdout,
+        60,
+        agent.tail,
     )
     assert [each["TaskGroup"] for each in agent.allocs("a")] == ["first"]
     inside("first", "touch", "/tmp/ready")

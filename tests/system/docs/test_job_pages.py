@@ -41,7 +41,7 @@ DISPATCH = re.search(r"\| (encamp job dispatch .*) encode -$", PAGES["job-types.
 #: is missing. They do not run.
 NO_SUCH_MACHINE = {
     "trainer": "0 healthy nvidia/gpu",
-    "wired": 'no network of mode "cni/lan"',
+    "wired": 'does not support network mode "cni/lan"',
 }
 CONFIG = re.search(r"^```hcl config\n(.*?)^```$", PAGES["blocks.md"], re.MULTILINE | re.DOTALL)
 

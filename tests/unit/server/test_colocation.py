@@ -47,7 +47,7 @@ async def test_the_first_group_goes_where_the_last_one_can_run(kit, name):
 
 async def test_a_job_that_fits_on_no_single_node_waits_and_says_why(kit):
     assert await nodes_after(kit, kit.run(job(cpu=1000))) == []
-    assert "no node suits all groups of the colocated job; they need 6000 MHz of cpu" in str(
+    assert "no node is feasible for all groups of the colocated job; they need 6000 MHz of cpu" in str(
         await kit.why("web")
     )
 
@@ -72,4 +72,4 @@ async def test_an_ineligible_node_that_would_suit_it_is_named(kit):
         request = api.NODE_ELIGIBILITY.request(node_id=node.id, eligibility="ineligible")
         await kit.call(api.NODE_ELIGIBILITY, request)
     assert await nodes_after(kit, kit.run(job())) == []
-    assert "would help: make node" in str(await kit.why("web"))
+    assert "suggestion: make node" in str(await kit.why("web"))

@@ -132,7 +132,7 @@ async def test_a_job_waits_for_one_that_comes_later_and_never_stops_for_it(site,
     assert site.state.job("default", "client").status != JobStatus.DEAD
     await site.submit(job("db", group("g", constraints=())))
     await site.say("db", "g", ClientStatus.PENDING)
-    assert "is placed and not started yet" in await site.lines("client"), (
+    assert "is placed but has not started yet" in await site.lines("client"), (
         "the chain ends with the other job's trouble"
     )
     await site.say("db", "g", healthy=True)

@@ -43,14 +43,15 @@ async def test_only_so_many_launches_run_and_the_others_say_why(kit: Kit) -> Non
     why = await kit.why(children[3])
     assert not why.ok
     assert (
-        why.headline == "queued: 2 launches of encode are running, max_running is 2, and 1 are ahead of it."
+        why.headline
+        == "queued: encode has 2 launches running (max_running is 2), and 1 queued ahead of this one."
     )
-    assert (await kit.why(children[2])).headline.endswith("0 are ahead of it.")
+    assert (await kit.why(children[2])).headline.endswith("0 queued ahead of this one.")
     of_parent = await kit.why("encode")
     assert of_parent.ok and not of_parent.groups
     assert (
         of_parent.headline
-        == "launched by dispatch, not run itself: 2 launches running, 3 queued (max_running is 2)."
+        == "the job is parameterized, with 2 launches running, 3 queued (max_running is 2)."
     )
     (alloc,) = kit.live(children[0])
     await kit.report(node, alloc, ClientStatus.COMPLETE)
@@ -99,7 +100,7 @@ async def test_a_group_runs_no_more_than_its_max_running(kit: Kit) -> None:
             "two to run", lambda: (found := kit.live("many")) and len(found) == 2 and found
         )
         why = await kit.why("many")
-        line = f"{3 - step} queued: max_running lets 2 run at once."
+        line = f"{('3 allocations', '2 allocations', '1 allocation')[step]} queued: max_running allows 2 at a time."
         assert line in why.groups[0].lines
         await kit.report(node, live[0], status, exit_code=int(status == ClientStatus.FAILED))
         ended.append(live[0].name)

@@ -36,7 +36,7 @@ def test_what_does_not_fit_is_explained_with_the_nearest_miss() -> None:
     [group] = report.groups
     assert (report.fits, group.placed, group.missing) == (False, 6, 2)
     words = "\n".join(group.reasons)
-    assert "too little free CPU" in words and "nearest miss" in words
+    assert "not enough free CPU" in words and "closest match" in words
 
 
 def test_machines_to_add_are_counted_by_the_scheduler_itself() -> None:

@@ -48,5 +48,5 @@ def test_status_shows_the_usage_of_the_regions_that_answer(agent, encamp):
 
 
 def test_a_failed_placement_names_the_quota_once_and_blames_no_node():
-    shown = failures({"g": AllocMetric(quota_exhausted=("no room",))}, {"g": ("no room", "would help: more")})
-    assert shown[1:] == ["  * Quota limit hit: no room", "  would help: more"]
+    shown = failures({"g": AllocMetric(quota_exhausted=("no room",))}, {"g": ("no room", "suggestion: more")})
+    assert shown[1:] == ["  * Quota limit hit: no room", "  suggestion: more"]

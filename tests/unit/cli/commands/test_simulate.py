@@ -69,7 +69,7 @@ def test_what_does_not_fit_exits_1_and_says_why_in_80_columns(
     path.write_text(JOB.replace("count = 4", "count = 20"))
     code, out, _ = encamp("simulate", "-fleet", fleet, str(path))
     assert code == 1
-    assert "nearest miss" in out and "Machines to add" in out and "Without a node: 8 allocations." in out
+    assert "closest match" in out and "Machines to add" in out and "Without a node: 8 allocations." in out
     assert max(len(line) for line in out.splitlines()) <= 80
 
 

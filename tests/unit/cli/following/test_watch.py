@@ -93,8 +93,8 @@ def test_placement_failures_are_explained() -> None:
         '      * Constraint "${attr.cpu.arch} = arm64": 2 nodes excluded by filter',
         "      * Resources exhausted on 1 node",
         '      * Dimension "memory" exhausted on 1 node',
-        "      * Nearest miss: node node-1, which lacks memory: has 100 MB, needs 900 MB",
-        "      * It would be placed if: memory were at most 100 MB",
+        "      * Closest match: node node-1: memory: has 100 MB, needs 900 MB",
+        "      * Suggestion: memory were at most 100 MB",
         'Evaluation "77aa0000" waiting for additional capacity to place the remainder',
     ]
 

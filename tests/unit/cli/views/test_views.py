@@ -277,7 +277,7 @@ def test_why() -> None:
                 missing=1,
                 lines=(
                     "memory: 2 of 2 nodes have less than 900 MB free",
-                    "It would be placed if: memory <= 100 MB",
+                    "Suggestion: memory <= 100 MB",
                 ),
             ),
         ),
@@ -288,7 +288,7 @@ def test_why() -> None:
         "",
         'Group "front": 2 of 3 running, 1 missing',
         "  memory: 2 of 2 nodes have less than 900 MB free",
-        "  It would be placed if: memory <= 100 MB",
+        "  Suggestion: memory <= 100 MB",
         "",
         "Evaluation 5f3a0000 is blocked until capacity becomes available.",
     ]

@@ -73,13 +73,16 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "wrong datacenter",
         [make_node("a", datacenter="dc2")],
         make_job(datacenters=("dc1", "eu-*")),
-        ['none of 1 node is in a datacenter matching "dc1", "eu-*"', 'change datacenters to include "dc2"'],
+        [
+            'no node is in a datacenter matching "dc1", "eu-*" (the node pool has 1)',
+            'change datacenters to include "dc2"',
+        ],
     ),
     (
         "wrong pool",
         [make_node("a", node_pool="gpu")],
         make_job(),
-        ['none of 1 node is in node pool "default"', 'change node_pool from "default" to "gpu"'],
+        ['node pool "default" has no nodes (the cluster has 1)', 'change node_pool from "default" to "gpu"'],
     ),
     (
         "constraint",
@@ -97,7 +100,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         make_job(docker),
         [
             "1 node excluded: missing driver docker",
-            "it has no driver docker",
+            "driver docker is missing",
             "add a node with driver docker",
         ],
     ),
@@ -112,7 +115,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         [make_node("a", cpu=1000)],
         make_job(hungry(cpu=3000)),
         [
-            "too little free CPU",
+            "not enough free CPU",
             "cpu: 1000 MHz free of 1000, 3000 needed",
             "from 3000 MHz to at most 1000 MHz",
         ],
@@ -122,7 +125,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         [make_node("a", memory=2048), make_node("b", memory=1024)],
         make_job(hungry(memory=4096)),
         [
-            "2 nodes exhausted: too little free memory",
+            "2 nodes exhausted: not enough free memory",
             'node "a": memory: 2048 MB free of 2048, 4096 needed',
             'lower memory of group "web" from 4096 MB to at most 2048 MB (free on node "a")',
         ],
@@ -131,13 +134,13 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "disk",
         [make_node("a", disk=50)],
         make_job(hungry(ephemeral_disk=EphemeralDisk(size_mb=500))),
-        ["too little free disk", "disk: 50 MB free of 50, 500 needed", "lower disk"],
+        ["not enough free disk", "disk: 50 MB free of 50, 500 needed", "lower disk"],
     ),
     (
-        "limit of allocations",
+        "raise the allocation limit",
         [make_node("a", node_max_allocs=1)],
         make_job(make_group("web", 2)),
-        ["the node's allocation limit is reached", "1 of 2 allocations found no node"],
+        ["the node's allocation limit is reached", "1 of 2 allocations could not be placed"],
     ),
     (
         "static port kept back",
@@ -149,19 +152,19 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "static port twice",
         [make_node("a")],
         make_job(make_group("web", 2, networks=(static_web,))),
-        ["1 of 2 allocations found no node", "port 8080 in use"],
+        ["1 of 2 allocations could not be placed", "port 8080 in use"],
     ),
     (
         "dynamic ports exhausted",
         [make_node("a", port_range=(20000, 20000))],
         make_job(hungry(networks=(two_dynamic,))),
-        ["too few free dynamic ports", "it has 1 free dynamic ports, 2 are needed", "widen the range"],
+        ["too few free dynamic ports", "dynamic ports: 1 free, 2 needed", "widen the dynamic port range"],
     ),
     (
         "distinct_hosts",
         [make_node("a"), make_node("b")],
         make_job(make_group("web", 3), constraints=(Constraint(operand="distinct_hosts"),)),
-        ["1 of 3 allocations found no node", "excluded: distinct_hosts", "add a node, lower the count"],
+        ["1 of 3 allocations could not be placed", "excluded: distinct_hosts", "add a node, lower the count"],
     ),
     (
         "distinct_property",
@@ -170,13 +173,13 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
             make_group("web", 2),
             constraints=(Constraint(operand="distinct_property", l_target="${meta.rack}"),),
         ),
-        ["1 of 2 allocations found no node", "distinct_property: ${meta.rack}"],
+        ["1 of 2 allocations could not be placed", "distinct_property: ${meta.rack}"],
     ),
     (
         "host volume missing",
         [make_node("a")],
         make_job(writer),
-        ['missing host volume "disk1"', 'offer host volume "disk1" on node "a"'],
+        ['missing host volume "disk1"', 'add host volume "disk1" on node "a"'],
     ),
     (
         "host volume read-only",
@@ -193,7 +196,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         ],
         make_job(),
         [
-            "of 3 nodes in the job's datacenters, these accept no new allocations: 1 down, 1 draining, 1 ineligible",
+            "3 of 3 nodes in the job's datacenters cannot accept new allocations: 1 down, 1 draining, 1 ineligible",
             'make node "b" eligible; that would make 1 node feasible',
         ],
     ),
@@ -201,7 +204,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "network mode",
         [make_node("a")],
         make_job(hungry(networks=(Network(mode="bridge"),))),
-        ['network mode "bridge" missing', 'offer a network of mode "bridge"'],
+        ['network mode "bridge" missing', 'enable network mode "bridge"'],
     ),
     (
         "network mode that a node cannot have",
@@ -213,7 +216,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "no single change",
         [make_node("a", memory=100, datacenter="dc9")],
         make_job(datacenters=("dc1",)),
-        ["no single change would place it", 'it is in datacenter "dc9"'],
+        ["no single change would make the allocation fit", 'the node is in datacenter "dc9"'],
     ),
 ]
 
@@ -248,7 +251,7 @@ def test_waiting_evaluations() -> None:
     ]
     assert "is waiting for a scheduler worker" in explain(job, make_eval(job), now_ns=NOW)[0]
     broken = make_eval(job, status=EvalStatus.FAILED, status_description="too many tries")
-    assert explain(job, broken)[0] == "its evaluation failed: too many tries"
+    assert explain(job, broken)[0] == "the evaluation failed: too many tries"
     fought = make_eval(job, status=EvalStatus.BLOCKED, triggered_by=Trigger.MAX_PLAN_ATTEMPTS)
     assert "every minute" in explain(job, fought)[0]
 

@@ -47,7 +47,7 @@ def test_a_missing_alias_is_said_with_what_would_help() -> None:
     attempt = MiniWorld([node("a")]).run(make_job(make_group(networks=(ask("public"),))))
     metric = attempt.evaluation.failed_tg_allocs["web"]
     assert metric.constraint_filtered == {'missing host network "public"': 1}
-    assert 'it has no host network "public"' in str(metric)
+    assert 'the node has no host network "public"' in str(metric)
     assert 'configure host_network "public" on node "a"' in str(metric)
 
 

@@ -70,7 +70,7 @@ def test_a_node_with_too_few_healthy_instances_is_filtered() -> None:
     assert placed(job, machine("a", gpus(2, sick=1)), machine("b", gpus(2))) == [
         ("node-b", ("nvidia/gpu/t4:t4-0", "nvidia/gpu/t4:t4-1"))
     ]
-    assert lacks(job, machine("a", gpus(2, sick=1))) == ("it has 1 healthy nvidia/gpu, 2 are needed",)
+    assert lacks(job, machine("a", gpus(2, sick=1))) == ("nvidia/gpu: 1 healthy, 2 needed",)
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_an_instance_is_given_once_and_the_rest_is_explained() -> None:
     ]
     [metric] = found.evaluation.failed_tg_allocs.values()
     assert metric.nearest_miss is not None
-    assert metric.nearest_miss.lacks == ("0 of its 2 healthy gpu are free, 1 are needed",)
+    assert metric.nearest_miss.lacks == ("gpu: 0 free of 2 healthy, 1 needed",)
     assert metric.dimension_exhausted == {"devices": 1}
 
 
@@ -169,9 +169,7 @@ def test_constraints_of_a_request_choose_among_groups() -> None:
     assert placed(job, machine("a", small), machine("b", small, large)) == [
         ("node-b", ("nvidia/gpu/a100:a100-0",))
     ]
-    assert lacks(job, machine("a", small)) == (
-        "it has 0 healthy gpu that match the constraints, 1 are needed",
-    )
+    assert lacks(job, machine("a", small)) == ("gpu matching the constraints: 0 healthy, 1 needed",)
 
 
 def test_cores_are_given_once_and_count_as_cpu() -> None:
@@ -193,13 +191,11 @@ def test_cores_have_the_numbers_of_the_machine() -> None:
 
 
 def test_what_cores_lack_is_said() -> None:
-    assert lacks(asking(cores=3), machine("a", cores=4, kept=(0, 1))) == (
-        "it has 2 free cores of 2, 3 are needed",
-    )
+    assert lacks(asking(cores=3), machine("a", cores=4, kept=(0, 1))) == ("cores: 2 free of 2, 3 needed",)
     found = attempt(asking(cores=2, count=2), make_fleet([machine("a", cores=3, cpu=3000)]))
     [metric] = found.evaluation.failed_tg_allocs.values()
     assert metric.nearest_miss is not None
-    assert metric.nearest_miss.lacks == ("it has 1 free cores of 3, 2 are needed",)
+    assert metric.nearest_miss.lacks == ("cores: 1 free of 3, 2 needed",)
 
 
 def test_cores_do_not_push_out_the_cpu_of_others() -> None:
@@ -208,7 +204,7 @@ def test_cores_do_not_push_out_the_cpu_of_others() -> None:
     found = attempt(make_job(busy, pinned), make_fleet([machine("a", cores=4, cpu=4000)]))
     assert list(found.evaluation.failed_tg_allocs) == ["pinned"]
     [lack] = found.evaluation.failed_tg_allocs["pinned"].nearest_miss.lacks  # type: ignore[union-attr]
-    assert lack == "2 cores are 2000 MHz there, 1500 MHz are free"
+    assert lack == "cpu: 1500 MHz free, 2000 needed for 2 cores"
 
 
 @given(

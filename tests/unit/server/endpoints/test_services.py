@@ -186,7 +186,7 @@ async def test_why_names_what_runs_and_does_not_answer(kit):
     await offer(kit, node, second, instance(second, status=Health.PASSING))
     found = await kit.why("web")
     told = [line for group in found.groups for line in group.lines if "checks" in line]
-    assert len(told) == 1 and first.name in told[0] and "the checks of web fail" in told[0]
+    assert len(told) == 1 and first.name in told[0] and "the checks of web are failing" in told[0]
 
 
 async def test_instances_on_an_unreachable_node_are_not_offered_until_it_is_back(kit):

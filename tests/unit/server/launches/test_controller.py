@@ -91,7 +91,7 @@ async def test_a_periodic_job_is_launched_and_never_run_itself(timed: Kit, wall:
     assert job.job.status == JobStatus.RUNNING
     assert job.next_launch_ns == (NOON + 30) * NS_PER_S
     assert (await timed.why("cron")).headline.endswith(
-        "0 launches running; the next is due at 2026-06-01T12:01:00Z."
+        "0 launches running; the next launch is due at 2026-06-01T12:01:00Z."
     )
     await ticked(timed, wall, 30)
     (child,) = children(timed, "cron")

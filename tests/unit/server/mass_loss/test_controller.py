@@ -168,8 +168,8 @@ async def test_why_says_what_waits_and_an_evaluation_replaces_it(rack: Rack) -> 
     answer = await rack.kit.why("web")
     [group] = answer.groups
     assert not answer.ok and (group.running, group.missing) == (6, 4)
-    assert group.lines[0].startswith("6 of 10 run. The replacements of 4 wait until 2")
-    assert "7 of 10 nodes vanished" in group.lines[0] and "`encamp job eval web`" in group.lines[0]
+    assert group.lines[0].startswith("6 of 10 running. Replacing 4 allocations is delayed until 2")
+    assert "7 of 10 nodes were lost" in group.lines[0] and "`encamp job eval web`" in group.lines[0]
     asked = await rack.kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="web"))
     await rack.kit.settled(asked.eval_id)
     assert rack.replaced() == 7 and len(rack.held()) == 4

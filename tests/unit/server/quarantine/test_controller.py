@@ -93,7 +93,7 @@ async def test_a_job_that_waits_for_the_node_is_told_why_and_is_tried_again_at_i
     await kit.run_and_settle(make_job("web"))
     said = "\n".join(line for group in (await kit.why("web")).groups for line in group.lines)
     assert "1 quarantined" in said and "3 jobs failed there" in said
-    assert "it is quarantined" in said and "making it eligible" in said
+    assert "the node is quarantined" in said and "making it eligible" in said
     assert f"`encamp node eligibility -enable {bad.id[:8]}` ends the quarantine" in said
     await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
     await kit.until("the job to be placed", lambda: kit.live("web"))
@@ -105,7 +105,7 @@ async def test_without_being_switched_on_it_only_observes(kit: Kit) -> None:
     assert node.ready and node.quarantine.held_back == "observing only"
     assert node.events[-1].message.startswith("Would be quarantined: 3 allocations of 3 jobs")
     said = "\n".join(line for group in (await kit.why("bad-0")).groups for line in group.lines)
-    assert "it would be quarantined, but for: observing only" in said
+    assert "the node is not quarantined: observing only" in said
     await switch(kit, mode=ON)
     await kit.until("the effect", lambda: stored(kit, bad).quarantined)
     await switch(kit, mode="off")

@@ -167,7 +167,7 @@ def test_the_worst_are_taken_and_those_in_quarantine_before_others() -> None:
     nodes = [node(name) for name in ("a", "b", "c", "d")]
     marks = step(nodes, scores, config, T0)
     assert marks["b"] is not None and not marks["b"].held_back
-    assert marks["a"] is not None and "at most 1 of the 4 nodes" in marks["a"].held_back
+    assert marks["a"] is not None and "is 1 of 4 nodes" in marks["a"].held_back
     nodes[0] = node("a", quarantine=NodeQuarantine(reason="r"))
     marks = step(nodes, scores, config, T0)
     assert list(marks) == ["b"] and marks["b"] is not None and marks["b"].held_back

@@ -30,7 +30,7 @@ async def test_no_node_at_all(kit: Kit) -> None:
     await kit.run_and_settle(make_job())
     said = await words(kit)
     assert "no node has joined" in said
-    assert "1 missing" in said
+    assert "1 allocation missing" in said
 
 
 async def test_wrong_datacenter(kit: Kit) -> None:
@@ -165,7 +165,7 @@ async def test_a_task_that_cannot_start(kit: Kit) -> None:
     await kit.report(node, alloc, ClientStatus.FAILED, event=event)
     said = await words(kit)
     assert "command not found: nginx" in said
-    assert "does not replace it" in said
+    assert "allows no replacement" in said
 
 
 async def test_a_placed_task_that_has_not_started(kit: Kit) -> None:
@@ -181,7 +181,7 @@ async def test_all_is_well(kit: Kit) -> None:
     [alloc] = kit.live("web")
     await kit.report(node, alloc, ClientStatus.RUNNING)
     answer = await kit.why("web")
-    assert answer.ok and "1 running" in answer.headline
+    assert answer.ok and "1 allocation running" in answer.headline
     assert answer.groups[0].lines == ()
 
 
@@ -237,7 +237,7 @@ async def test_a_requested_restart_does_not_count_as_a_failure(kit: Kit) -> None
     for alloc, events in zip(kit.live("web"), ((asked, ended, again), (ended, again)), strict=True):
         await kit.report(node, alloc, ClientStatus.RUNNING, state=TaskState(restarts=3, events=events))
     said = "\n".join((await kit.why("web")).groups[0].lines)
-    assert said.count("is being restarted: by hand") == said.count("keeps restarting (2)") == 1
+    assert said.count("is being restarted: by hand") == said.count("keeps restarting (2 restarts)") == 1
 
 
 async def test_a_copy_that_waits_for_its_restart_does_not_run(kit: Kit) -> None:
@@ -249,7 +249,7 @@ async def test_a_copy_that_waits_for_its_restart_does_not_run(kit: Kit) -> None:
     await kit.report(node, second, ClientStatus.RUNNING, state=TaskState(restarts=1, events=(ended,)))
     answer = await kit.why("web")
     assert (answer.groups[0].running, answer.groups[0].missing) == (1, 1)
-    assert "1 missing" in answer.headline and "keeps restarting" in answer.groups[0].lines[0]
+    assert "1 allocation missing" in answer.headline and "keeps restarting" in answer.groups[0].lines[0]
     assert answer.groups[0].lines[1:4] == (
         "  | no such table",
         "  | bye",
