@@ -86,8 +86,8 @@ def revoke(session: Session, key: str, as_json: bool) -> None:
 def create(session: Session, name: str, file: Path, read_only: bool, token_only: bool) -> None:
     """Create a key file for another operator. Each operator has a separate key, which can be revoked separately.
 
-    With -read-only, the key also reads logs and files of tasks, but runs nothing in them. With -token-only, it
-    only encrypts the connection, so a whole team can share it.
+    With -read-only, the key can read task logs and list task files, but cannot read those files or run commands in
+    tasks. With -token-only, the key only encrypts the connection, so a whole team can share it.
     """
     from daemon.rpc.transport.curve import public_key
 

@@ -18,7 +18,7 @@ from daemon.jobspec.hcl.functions.registry import CONVERT, REGISTRY, Function, l
 from daemon.jobspec.hcl.scope import Scope, fail
 
 #: functions of Nomad that encamp does not support, with the reason.
-REFUSED = {"rsadecrypt": "it would need a cryptography library that encamp does not include"}
+REFUSED = {"rsadecrypt": "store the secret with `encamp var put`, and read it in a template"}
 
 
 def find(node: n.Call, scope: Scope, others: tuple[str, ...]) -> Function:
