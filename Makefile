@@ -61,7 +61,7 @@ test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
 
-browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web page
+browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web UI
 	@contrib/dev/prepare-machine chromium
 	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
 
@@ -128,7 +128,7 @@ bench: $(VENV)/.dev $(if $(filter web,$(or $(NAME),web)),browser)  ## measure: N
 docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
 	@$(BIN)/python -m daemon.cli.reference.pages docs/reference
 
-pictures: $(VENV)/.dev browser  ## draw the pictures of the terminal UI and the web page again
+pictures: $(VENV)/.dev browser  ## draw the pictures of the terminal UI and the web UI again
 	@$(BIN)/python contrib/pictures/take.py
 	@$(BIN)/python -m contrib.pictures.web
 

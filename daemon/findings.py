@@ -136,7 +136,7 @@ def _quorum(facts: Facts) -> _Found:
         elif not each.voter:
             yield (
                 "note",
-                f"the server {each.name} is no voter yet",
+                f"the server {each.name} is not a voter yet",
                 "New servers become voters one at a time, within a minute.",
             )
 
@@ -162,7 +162,7 @@ def _nodes(facts: Facts) -> _Found:
     if names := [each.name for each in ready if each.scheduling_eligibility != "eligible"]:
         yield (
             "note",
-            f"taking no new work: {_names(names)}",
+            f"accepting no new allocations: {_names(names)}",
             "`encamp node eligibility -enable NODE` changes that.",
         )
     for name, why in facts.silent.items():

@@ -229,7 +229,7 @@ def _timing_problems(timing: Timing) -> list[str]:
     problems = []
     probing, suspicion, spreading = timing.probing, timing.suspicion, timing.spreading
     if probing.timeout_s <= 0 or probing.interval_s <= probing.timeout_s:
-        problems.append("probing: 0 < timeout_s < interval_s, or helpers would have no time to answer")
+        problems.append("probing: 0 < timeout_s < interval_s, or helpers would have no time to respond")
     if probing.helpers < 0:
         problems.append("probing: helpers must be 0 or more")
     if not 1 <= probing.awareness_max <= 64:

@@ -302,7 +302,7 @@ class Tui(ObjectActions):
         elif first == "connect" and len(rest) in (1, 2):
             self.connect(rest[0], expanduser(rest[1]) if rest[1:] else self.runner.settings.key_file)
         elif first == "connect":
-            self.toast("write it as: connect ADDRESS [KEY_FILE]", is_error=True)
+            self.toast("usage: connect ADDRESS [KEY_FILE]", is_error=True)
         elif first and self.read_only:
             self.toast("read only: `:` opens pages here, and runs no commands", is_error=True)
         elif first:

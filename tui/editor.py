@@ -158,7 +158,7 @@ class EditorPage(Page):
             self.app.toast(f"cannot edit with {editor!r}: {error}; set $EDITOR", is_error=True)
             return
         if code:
-            self.app.toast(f"{editor} has ended with {code}, so the text stays as it was", is_error=True)
+            self.app.toast(f"{editor} exited with code {code}, so the text stays as it was", is_error=True)
         elif text != area.text:
             area.replace(text, (0, 0), area.document.end)
             area.move_cursor((0, 0))

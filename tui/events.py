@@ -82,7 +82,7 @@ class EventsPage(OwnRowsPage):
         #: where the next stream begins; 0: at the oldest event that the server keeps.
         self._start = 0
         self._namespace = "*"
-        self._problem = "no event yet"
+        self._problem = "no events yet"
 
     def on_mount(self) -> None:
         """Begin to listen."""
@@ -125,7 +125,7 @@ class EventsPage(OwnRowsPage):
                             if stream.poll([], 0.5)[0]:
                                 data = stream.recv(0)
                                 if data is None:
-                                    raise Unavailable("the server has ended the stream")
+                                    raise Unavailable("the server has closed the stream")
                                 heard_at = time.monotonic()
                                 self.take(data)
                             elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:

@@ -72,7 +72,7 @@ def counted(frame: ViewFrame) -> str:
     if frame.matching == frame.searched < frame.total:
         return f"the newest {frame.searched:,} of {frame.total:,}"
     if frame.searched < frame.total:
-        return f"{frame.matching:,} of {frame.searched:,} searched; {frame.total:,} in all"
+        return f"{frame.matching:,} of {frame.searched:,} searched; {frame.total:,} in total"
     return (
         f"{frame.matching:,}" if frame.matching == frame.total else f"{frame.matching:,} of {frame.total:,}"
     )

@@ -151,7 +151,7 @@ class LogsPage(Page):
         log.restart()
         notes = [self._output.removeprefix("-") or "stdout and stderr", self._since and f"last {self._since}"]
         if self._previous:
-            notes.append("previous attempt" if self._task_name else "with ended allocations")
+            notes.append("previous attempt" if self._task_name else "with terminated allocations")
         self._note = ", ".join(filter(None, notes))
         self.draw()
 

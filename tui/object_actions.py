@@ -169,7 +169,7 @@ class ObjectActions(App[None]):
                 self.toast(f"cannot open a shell: {error}", is_error=True)
                 return
             if code:
-                self.toast(f"the shell has ended with {code}", is_error=True)
+                self.toast(f"the shell exited with code {code}", is_error=True)
 
         self.run_worker(self._with_task(target, in_task), group="menu", exclusive=True)
 

@@ -124,4 +124,4 @@ class Output(Lines):
                 if not self.take(lines):
                     break
         if not self.plain:
-            self.add(["\x1b[2mnothing was printed\x1b[0m"])
+            self.add(["\x1b[2mno output\x1b[0m"])

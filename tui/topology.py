@@ -209,7 +209,7 @@ class TopologyPage(Page):
         """Draw the map again."""
         if frame.serial == self._serial:
             rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
-            self._map.show_rows(rows, "nothing matches" if self.spec.search else "there is no node yet")
+            self._map.show_rows(rows, "nothing matches" if self.spec.search else "there are no nodes yet")
             allocs = [dict(zip(frame.alloc_columns, row, strict=False)) for row in frame.alloc_rows]
             self._cards.show_rows(rows if frame.alloc_columns else (), allocs)
             away = sum(map(heat.is_away, rows))

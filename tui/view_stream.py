@@ -136,7 +136,7 @@ class ViewStream:
                     if ready:
                         data = stream.recv(0)
                         if data is None:
-                            raise Unavailable("the server has ended the stream")
+                            raise Unavailable("the server has closed the stream")
                         heard_at = time.monotonic()
                         self._take(decode(data, ViewFrame), address)
                     elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:

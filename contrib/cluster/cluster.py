@@ -105,7 +105,7 @@ def unready(cluster: LocalCluster, regions: int) -> list[str]:
         return [line(member, "has exited") for member in ended]
     nodes = cluster.read("node", "status", "-json")
     if nodes is None:
-        return [line(cluster.servers["server1"], "does not answer, or knows no leader")]
+        return [line(cluster.servers["server1"], "does not respond, or knows no leader")]
     ready = {node["Name"] for node in nodes if node["Status"] == "ready"}
     problems = [line(member, "is not ready") for name, member in cluster.nodes.items() if name not in ready]
     if not problems and regions > 1 and len(cluster.read("region", "list", "-json") or ()) < regions:

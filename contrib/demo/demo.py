@@ -48,7 +48,7 @@ class Demo:
     def ready(self) -> bool:
         """True once a node is ready to run tasks."""
         if self.agent is not None and self.agent.poll() is not None:
-            raise SystemExit(f"the agent ended: {(self.directory / 'agent.log').read_text()}")
+            raise SystemExit(f"the agent exited: {(self.directory / 'agent.log').read_text()}")
         nodes = self.read("node", "status", "-json")
         return any(node["Status"] == "ready" for node in nodes or [])
 
@@ -58,7 +58,7 @@ class Demo:
         done = subprocess.run([ENCAMP, *arguments], env=self.environment, check=False)
         if done.returncode != 0:
             print((self.directory / "agent.log").read_text()[-4000:])
-            raise SystemExit(f"`encamp {' '.join(arguments)}` ended with {done.returncode}")
+            raise SystemExit(f"`encamp {' '.join(arguments)}` exited with code {done.returncode}")
 
     def read(self, *arguments: str) -> Any:
         """JSON output of a command; None while it fails."""
@@ -129,7 +129,7 @@ def redis(demo: Demo) -> None:
     docker = shutil.which("docker")
     reason = ""
     if docker is None or subprocess.run([docker, "info"], capture_output=True, check=False).returncode != 0:
-        reason = "no Docker engine answers here"
+        reason = "no Docker engine responds here"
     elif subprocess.run(
         [docker, "image", "inspect", "redis:3.2"], capture_output=True, check=False
     ).returncode:
@@ -143,7 +143,7 @@ def redis(demo: Demo) -> None:
     demo.run("job", "run", str(HERE / "redis.nomad.hcl"))
     port = demo.port_of("cache")
     show(f"redis-cli -p {port} PING")
-    demo.wait("redis to answer", lambda: ping(port) == b"+PONG\r\n", 20)
+    demo.wait("redis to respond", lambda: ping(port) == b"+PONG\r\n", 20)
     print("PONG")
     demo.run("job", "stop", "-yes", "cache")
     demo.wait("the port to be closed", lambda: not answers(port), 20)

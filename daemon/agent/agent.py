@@ -75,7 +75,7 @@ class LocalServer:
             async with asyncio.timeout(timeout_s):
                 body = await self._dispatcher.call(method.name, encode(request), Caller(Role.LOCAL))
         except TimeoutError:
-            raise DeadlineExceeded(f"no answer to {method.name} within {timeout_s:g} s") from None
+            raise DeadlineExceeded(f"no response to {method.name} within {timeout_s:g} s") from None
         return decode(body, method.response)
 
 
@@ -309,7 +309,7 @@ class Agent:
         self._http.use_tls(config.tls)
         set_level(config.log.level)
         late = [*(["the agent's own key"] if is_new else []), *pending(self.config, config)]
-        log.info("the configuration was read again; the log level is %s", config.log.level)
+        log.info("the configuration was reloaded; the log level is %s", config.log.level)
         if late:
             log.warning("these changes take effect when the agent is restarted: %s", ", ".join(late))
 
@@ -339,7 +339,7 @@ class Agent:
             done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             first = next(iter(done))
             error = first.exception()
-            return str(error) if error is not None else str(first.result() or "the node role has ended")
+            return str(error) if error is not None else str(first.result() or "the node role has stopped")
         finally:
             for wait in waits:
                 wait.cancel()

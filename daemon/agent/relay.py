@@ -55,7 +55,7 @@ class Relay:
             return await call.forward(self._operator, request)
         if self._http_calls >= HTTP_CALLS_MAX:
             raise Unavailable(
-                f"the agent of a node passes on at most {HTTP_CALLS_MAX} HTTP requests at once; ask a server",
+                f"the agent of a node forwards at most {HTTP_CALLS_MAX} HTTP requests at once; ask a server",
                 reason="too_many",
             )
         self._http_calls += 1
@@ -114,7 +114,9 @@ class Relay:
             raise PermissionDenied(error.message.replace(ACL_CHECK.name, name, 1), **error.details) from None
         for verdict in answer.verdicts:
             if not verdict.allowed:
-                refuse(name, f"it needs {verdict.needs}; {answer.caller} lacks that: {verdict.reason}")
+                refuse(
+                    name, f"it needs {verdict.needs}, which {answer.caller} does not have: {verdict.reason}"
+                )
 
     def confirm(self, request: Any, call: Call) -> None:
         """The server does that for what it answers, and this agent's own answers do not wait."""

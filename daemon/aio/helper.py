@@ -34,6 +34,6 @@ async def run_helper(module: str, request: dict[str, Any], deadline_s: int) -> b
     if process.returncode:
         raise OSError(
             output.decode(errors="replace")[:300]
-            or f"the helper process ended with code {process.returncode}"
+            or f"the helper process exited with code {process.returncode}"
         )
     return output

@@ -47,7 +47,7 @@ class Write(Request, frozen=True, kw_only=True):
 
 
 class Empty(Answer, frozen=True, kw_only=True):
-    """An answer without content, except for the index."""
+    """The response contains only the index."""
 
 
 class IdQuery(Query, frozen=True, kw_only=True):

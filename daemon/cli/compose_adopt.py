@@ -343,7 +343,7 @@ class Adoption:
                 until_s = time.monotonic() + sum(each.stop_limit_ns for each in job.task_groups) / NS_PER_S
                 while left := statuses() - {ClientStatus.COMPLETE, ClientStatus.FAILED}:
                     if time.monotonic() > until_s or left == {ClientStatus.LOST}:
-                        raise Conflict("its node has not confirmed that the containers have ended")
+                        raise Conflict("its node has not confirmed that the containers have stopped")
                     time.sleep(0.25)
             self._may_run = False
             self._session.console.note(f'The job "{job.id}" is stopped now.')

@@ -138,7 +138,7 @@ def _must_push(session: Session, nodes: Nodes, image: str, *, is_local: bool) ->
             else ""
         )
         raise Conflict(
-            f"node {others[0]} has another Docker engine than yours, so it cannot get the image {image}. Name a "
+            f"node {others[0]} uses a different Docker engine from yours, so it cannot get the image {image}. Name a "
             f"registry to push it to, as in `image: registry.example/{image}`{here}"
         )
     return False

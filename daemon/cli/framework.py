@@ -73,7 +73,7 @@ def _wants_json(ctx: click.Context, _: click.Parameter, value: bool) -> bool:
 filter_option = option(
     "-filter",
     metavar="EXPRESSION",
-    help='List only what fits, such as `Status == "running"`.',
+    help='List only items that match an expression, such as `Status == "running"`.',
     expose_value=False,
     callback=shaping.keep,
 )
@@ -135,7 +135,7 @@ def _global_params() -> list[click.Parameter]:
         ),
         make(
             "address",
-            "Address of the agent, or several with commas (ENCAMP_ADDR).",
+            "Address of the agent, or a comma-separated list (ENCAMP_ADDR).",
             keep("address"),
             metavar="ADDR",
         ),
@@ -155,7 +155,7 @@ def _global_params() -> list[click.Parameter]:
         ),
         make(
             "stale",
-            "Accept the answer of any server, even without a leader. It may be out of date.",
+            "Allow a response from any server, even without a leader. The data may be out of date.",
             keep("stale", [True]),
             is_flag=True,
         ),

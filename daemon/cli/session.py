@@ -116,7 +116,7 @@ class Session:
         asked_s = getattr(request, "max_query_time_ns", 0) / NS_PER_S
         while True:
             try:
-                with self.console.patience(f"the agent to answer {method.name}", asked_s):
+                with self.console.patience(f"the agent to respond to {method.name}", asked_s):
                     return self._aged(self._connection.call(method, request, timeout_s=timeout_s))
             except NotFound as error:
                 if error.message.startswith(UNKNOWN_METHOD):
@@ -213,7 +213,7 @@ class Session:
             self.console.note(f"no leader is known; this data is {silence_s:.0f} s old")
         elif self.settings.stale and silence_s >= _OLD_S:
             self.console.note(
-                f"the server that answered has had no contact with the leader for {silence_s:.0f} s"
+                f"the server that responded has had no contact with the leader for {silence_s:.0f} s"
             )
         return answer
 

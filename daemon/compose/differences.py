@@ -77,7 +77,7 @@ def of_project(project: Project, edition: int, *, spread: bool) -> Iterator[Diag
     networks = project.section("networks")
     for name, network in networks.items() if spread else ():
         if len(networks) > 1 or network.plain().keys() & {"external", "internal", "name"}:
-            message = f'with spread, the network "{name}" isolates nothing, and leads to no other project'
+            message = f'with spread, the network "{name}" isolates nothing, and connects to no other project'
             yield warning(message, _place(project.whole.data["networks"], name))
 
 
@@ -143,7 +143,7 @@ def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
     warn(
         filter(is_shared, services),
         "networks",
-        "an external network leads only to encamp's projects of edition 2 in this namespace and on this node",
+        "an external network connects only to encamp's projects of edition 2 in this namespace and on this node",
         "with several nodes, set the same `x-encamp: {node: NAME}` in these projects",
     )
     warn(

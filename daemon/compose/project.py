@@ -42,7 +42,7 @@ class Files:
             )
         real = Path(os.path.realpath(path))
         if self._root is not None and not real.is_relative_to(self._root):
-            raise DiagnosticError(error(f"{path} leads outside of the repository", place))
+            raise DiagnosticError(error(f"{path} points outside the repository", place))
         return real
 
     def exists(self, path: str, place: Range | None) -> bool:
@@ -78,7 +78,7 @@ class Files:
                     error(
                         f"{real} is more than {_DEPTH_MAX} folders deep in the mounted one",
                         place,
-                        suggestion="remove the link that leads back to it, if there is one",
+                        suggestion="remove the link that points back to it, if there is one",
                     )
                 )
             try:

@@ -262,7 +262,7 @@ class Storage:
         self.needs.sent_files += data is not None
         if self.needs.sent_bytes > SENT_BYTES_MAX or self.needs.sent_files > SENT_FILES_MAX:
             limit = f"{SENT_FILES_MAX} files with {SENT_BYTES_MAX // 1024} KB"
-            forms.refuse(entry, f"this is too much to send with a job, which takes {limit} in all", advice)
+            forms.refuse(entry, f"this is too much to send with a job, which takes {limit} in total", advice)
         self.blocks.append(
             (
                 "template",

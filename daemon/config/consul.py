@@ -18,9 +18,9 @@ from daemon.model.consul import ConsulSettings
 
 # fmt: off
 CONSUL = block("consul",
-    "Consul's DNS names and HTTP API, answered from encamp's catalog; see `encamp help consul`. The keys of Nomad's "
+    "Consul's DNS names and HTTP API, served from encamp's catalog; see `encamp help consul`. The keys of Nomad's "
     "block of this name cause a warning.",
-    Key("serve", "Answer `.consul` names and Consul's HTTP API on this node.", default="false; `-dev`: true"),
+    Key("serve", "Serve `.consul` names and Consul's HTTP API on this node.", default="false; `-dev`: true"),
     Key("namespaces", "The namespaces whose services are shown."),
     Key("http_port", "The port of the API, for the node and its containers; 0 means any free port."),
     Key("dns_port", "The port for DNS queries, at the same addresses."),

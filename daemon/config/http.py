@@ -27,17 +27,17 @@ HTTP = block("http", "The HTTP API.",
         default="`bind_addr` if that is loopback, else 127.0.0.1"),
     Key("loopback", "Listen on 127.0.0.1 as well as on `address`. Every local user and task can then send requests."),
     Key("networks",
-        'The networks whose requests are answered, such as `["10.0.0.0/8"]`. Required for an address other than '
+        'The networks whose requests are accepted, such as `["10.0.0.0/8"]`. Required for an address other than '
         "loopback."),
-    Key("hosts", "The host names under which requests without TLS or an ACL token are answered. With `tls.auto`, "
+    Key("hosts", "The host names under which requests without TLS or an ACL token are accepted. With `tls.auto`, "
         "a server's certificate has them."),
-    Key("origins", 'The web pages that may use the API from a browser, such as `["https://dashboard.example.com"]`.'),
+    Key("origins", 'The origins that may use the API from a browser, such as `["https://dashboard.example.com"]`.'),
     Key("behind_tls_proxy",
         "Accept ACL tokens from other machines without TLS, because a proxy in front of the agent provides it."),
     struct=HttpSettings,
 )
-UI = block("ui", "The web page, which is served with the HTTP API.",
-    Key("enabled", "Serve the web page at `/ui`. The HTTP API works without it.", field="serves_ui"),
+UI = block("ui", "The web UI, which is served with the HTTP API.",
+    Key("enabled", "Serve the web UI at `/ui`. The HTTP API works without it.", field="serves_ui"),
     struct=HttpSettings,
 )
 TLS = block("tls", "TLS for the HTTP API. RPC is encrypted with the keys of `key_file`.",
@@ -119,7 +119,7 @@ def check_http(config: AgentConfig, need: Callable[..., None]) -> None:
         need(
             bool(is_valid),
             HEADERS,
-            f"{name!r} cannot be added to answers: use a header of your own, in plain ASCII",
+            f"{name!r} cannot be added to responses: use a header of your own, in plain ASCII",
         )
     _check_addresses(http, need)
     message = "all traffic between machines is encrypted with the keys from `encamp operator keygen`, and not with TLS"
@@ -181,9 +181,7 @@ def http_warnings(config: AgentConfig) -> list[str]:
             "telemetry.require_token needs `acl { enabled = true }`: without ACLs, http.access decides"
         )
     if sent_headers(config.http).keys() != config.http.response_headers.keys():
-        found.append(
-            "Access-Control-Allow-Origin is not sent: list the web pages that may ask in http.origins"
-        )
+        found.append("Access-Control-Allow-Origin is not sent: list the allowed origins in http.origins")
     return found
 
 

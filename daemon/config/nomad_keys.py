@@ -21,8 +21,8 @@ _IGNORED = {
     "tasks log in to Vault with their own identities": """vault.token vault.allow_unauthenticated vault.task_token_ttl
         vault.connection_retry_interval default_identity.name default_identity.filepath default_identity.change_mode
         default_identity.change_signal""",
-    "the web page has no such setting": "ui.consul ui.vault ui.label ui.show_cli_hints",
-    "the web page's content security policy is fixed, and allows nothing from other hosts": (
+    "the web UI has no such setting": "ui.consul ui.vault ui.label ui.show_cli_hints",
+    "the web UI's content security policy is fixed, and allows nothing from other hosts": (
         "ui.content_security_policy"
     ),
     "`encamp operator autopilot set-config` changes these settings": "autopilot",
@@ -53,7 +53,7 @@ _IGNORED = {
     "the servers push changes to templates": """template.block_query_wait template.consul_retry template.max_stale
         template.nomad_retry""",
     "the timing of requests to Vault is fixed": "template.vault_retry template.vault_default_lease_duration",
-    "the `wait` block of a template sets its pace": "template.wait template.wait_bounds",
+    "the `wait` block of a template controls how often it is rendered": "template.wait template.wait_bounds",
     "metrics are collected on each request": """telemetry.collection_interval telemetry.in_memory_collection_interval
         telemetry.in_memory_retention_period""",
     "the metrics and their labels are fixed": """telemetry.allowed_metadata_keys_in_metrics

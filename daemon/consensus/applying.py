@@ -120,7 +120,8 @@ class Applier:
         for index in [index for index in self._in_flight if index <= item.mark.index]:
             _, proposal = self._in_flight.pop(index)
             settle(
-                proposal.future, unknown("another server leads, and this one took over its state meanwhile")
+                proposal.future,
+                unknown("another server is the leader, and this one took over its state meanwhile"),
             )
         tell_reset(self.state, self.consumers)
 

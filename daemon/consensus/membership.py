@@ -231,7 +231,7 @@ class Membership:
                 await self._in_writer(self.store.close)
         except TimeoutError:
             _log.error(
-                "the disk under %s has not answered for %.0f s; its thread is left behind, "
+                "the disk under %s has not responded for %.0f s; its thread is left behind, "
                 "and this process may have to be killed",
                 self.store.where,
                 self._options.release_timeout_s,

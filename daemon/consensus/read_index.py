@@ -45,7 +45,7 @@ class ReadIndex:
             if not done:
                 raise DeadlineExceeded(
                     f"the other servers have not confirmed within {timeout_s:g} s that this server is the "
-                    "leader; try again, or ask for a stale answer"
+                    "leader; try again, or allow a stale read"
                 )
             future.result()
         finally:

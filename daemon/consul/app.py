@@ -97,7 +97,7 @@ class ConsulApi:
 
     def _admit(self, request: Request) -> None:
         if request.client is None or ipaddress.IPv4Address(request.client.host) not in self._clients:
-            raise Refusal(403, "this port answers only its own node and the containers on it")
+            raise Refusal(403, "this port serves only its own node and the containers on it")
         host = request.headers.get("host", "")
         name = host_name(host).removesuffix(".")
         # a web page of another site can make its own name resolve to this machine, but none of these
@@ -111,7 +111,7 @@ class ConsulApi:
                 403, "use an IP address, the node's name, or a name that ends in .consul as the host name"
             )
         if request.method not in ("GET", "HEAD"):
-            raise Refusal(403, "Permission denied: encamp answers only the read side of Consul's API")
+            raise Refusal(403, "Permission denied: encamp serves only the read side of Consul's API")
 
     async def _wait(self, topic: str, wait_s: float, request: Request) -> None:
         """Until the topic changes, the time is over, or the client has gone."""
@@ -144,7 +144,7 @@ def _blocking(query: Query) -> tuple[int, float]:
     """Take the index and the time to wait out of a query. Raises: Refusal."""
     index, wait = query.pop("index", [""])[0] or "0", query.pop("wait", [""])[0] or "0s"
     if not index.isascii() or not index.isdigit() or len(index) > _DIGITS_MAX:
-        raise Refusal(400, "index must be a number, from the header X-Consul-Index of an earlier answer")
+        raise Refusal(400, "index must be a number, from the header X-Consul-Index of an earlier response")
     with suppress(ValueError):
         wait_s = parse_duration(wait) / 1e9
         return int(index), min(wait_s, _WAIT_MAX_S) if wait_s > 0 else _WAIT_S

@@ -237,4 +237,4 @@ def find_route(path: str) -> tuple[Route, str]:
                 raise Refusal(400, f"a name must follow /v1/{start}")
             name += route.suffix
             return route._replace(topic=route.topic or service_topic(name)), name
-    raise Refusal(404, "encamp answers only a part of Consul's API; see `encamp help consul`")
+    raise Refusal(404, "encamp serves only a part of Consul's API; see `encamp help consul`")

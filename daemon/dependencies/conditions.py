@@ -98,7 +98,7 @@ def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Alloc
         if has_failed and not is_rescheduled(group, alloc):
             return Unmet(f"its allocation {alloc.id[:8]} has failed", is_final=True)
     if job.status == JobStatus.DEAD:
-        return Unmet(f"its job has ended with {done} of {needed} complete", is_final=True)
+        return Unmet(f"its job has finished with {done} of {needed} complete", is_final=True)
     return Unmet(f"{done} of {needed} complete")
 
 

@@ -171,7 +171,7 @@ class _Checker:
         if row < 0 or not fleet.alive[row]:
             return "is gone"
         if fleet.state[row] != READY:
-            return f"is {STATE_WORDS[int(fleet.state[row])]} and takes no new work"
+            return f"is {STATE_WORDS[int(fleet.state[row])]} and accepts no new allocations"
         if int(fleet.epochs[row]) != epoch:
             return f"has changed since the plan was made (epoch {epoch}, now {int(fleet.epochs[row])})"
         return ""

@@ -170,12 +170,12 @@ class Pool:
                 oldest = min(worker.busy.values(), default=now)
                 if now - oldest > self._hang_s:
                     log.error(
-                        "evaluation worker %s has not answered for %.0f s; it is replaced",
+                        "evaluation worker %s has not responded for %.0f s; it is replaced",
                         worker.name,
                         now - oldest,
                     )
                     worker.kill()
-                    self.on_ended(worker.name, f"worker {worker.name} did not answer")
+                    self.on_ended(worker.name, f"worker {worker.name} did not respond")
 
     @property
     def replaced(self) -> int:

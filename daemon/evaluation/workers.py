@@ -259,9 +259,11 @@ class WorkerProcesses:
             was_told = name in self._told
             self._told.discard(name)
             level = logging.DEBUG if was_told else logging.WARNING
-            log.log(level, "evaluation worker %s (pid %d) ended with %d; it is replaced", name, pid, code)
+            log.log(
+                level, "evaluation worker %s (pid %d) exited with code %d; it is replaced", name, pid, code
+            )
             if self._owner is not None:
-                self._owner.on_ended(name, f"worker {name} ended with {code}")
+                self._owner.on_ended(name, f"worker {name} exited with code {code}")
             now = time.monotonic()
             if now - died_at < 60:
                 await asyncio.sleep(RESTART_DELAY_S)

@@ -116,7 +116,7 @@ class Gate:
             try:
                 return socket.create_connection((address, port), timeout=_CONNECT_S)
             except OSError as error:
-                problem = error.strerror or str(error) or "no answer"
+                problem = error.strerror or str(error) or "no response"
         raise FetchError(f"{host}:{port} cannot be reached: {problem}")
 
 

@@ -104,7 +104,7 @@ class Unpacker:
         """The paths from `top` down to a member. A leading slash is dropped, as tar and unzip do."""
         parts = [part for part in name.split("/") if part not in ("", ".")]
         if ".." in parts or "\0" in name:
-            raise FetchError(f"{self._name} contains {name!r}, which leads out of the archive")
+            raise FetchError(f"{self._name} contains {name!r}, which points outside the archive")
         if len(parts) > DEPTH_MAX:
             raise FetchError(f"{self._name} has more than {DEPTH_MAX} levels of directories")
         return ["/".join((top, *parts[:depth])) for depth in range(len(parts) + 1)]

@@ -172,7 +172,7 @@ class Web:
         by = f" (redirected to {shown(url)})" if url != asked else ""
         wants_part = any(key.lower() == "range" for key in self._order.headers)
         if answer.status not in (200, 203) and not (answer.status == 206 and wants_part):
-            raise FetchError(f"{shown(asked)}{by} answered {answer.status} {answer.reason}")
+            raise FetchError(f"{shown(asked)}{by} returned {answer.status} {answer.reason}")
         total, done = answer.length or 0, 0
         if total > most:
             raise FetchError(f"{shown(asked)} has {size(total)}, and {limit} allows {size(most)}")
@@ -184,7 +184,7 @@ class Web:
             self._progress(done, total)
         if done < total:
             raise FetchError(
-                f"{shown(asked)} is not complete: {done} of {total} bytes came before the connection ended"
+                f"{shown(asked)} is not complete: {done} of {total} bytes arrived before the connection closed"
             )
 
 
@@ -193,7 +193,7 @@ def _redirect_target(url: str, answer: http.client.HTTPResponse) -> str:
     # http.client reads headers as Latin-1, and servers send raw UTF-8
     location = answer.getheader("Location", "").encode("latin-1").decode(errors="surrogateescape")
     if not location:
-        raise FetchError(f"{shown(url)} answered {answer.status} {answer.reason} without a Location header")
+        raise FetchError(f"{shown(url)} returned {answer.status} {answer.reason} without a Location header")
     try:
         target = urljoin(url, location)
         parts = urlsplit(target)
@@ -201,7 +201,7 @@ def _redirect_target(url: str, answer: http.client.HTTPResponse) -> str:
     except ValueError:
         raise FetchError(f"{shown(url)} redirects to {shown(location)}, which is not a valid URL") from None
     if parts.scheme not in ("http", "https") or not parts.hostname or not is_valid:
-        raise FetchError(f"{shown(url)} leads to {shown(target)}, and only http and https are followed")
+        raise FetchError(f"{shown(url)} redirects to {shown(target)}, and only http and https are followed")
     return target
 
 

@@ -89,7 +89,7 @@ class Listeners:
                 try:
                     await self.listen(order.tls)
                 except (ValueError, OSError) as error:
-                    log.error("HTTP goes on with the old certificates: %s", error)
+                    log.error("HTTP continues with the old certificates: %s", error)
             elif files:
                 of_task = partial(self._connection, order.task)
                 self._of_tasks[order.task] = await loop.create_server(

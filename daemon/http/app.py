@@ -96,7 +96,7 @@ class Api:
             return Response(status_code=204, headers=guard.PREFLIGHT)
         if isinstance(connection, Request) and is_page(connection.scope["path"]):
             if not self._setup.serves_ui:
-                raise HttpError(404, "this agent serves no web page, because it has `ui { enabled = false }`")
+                raise HttpError(404, "this agent serves no web UI, because it has `ui { enabled = false }`")
             return page_response(connection)
         method = connection.scope.get("method", "WEBSOCKET")
         route, path = self._router.find(method, connection.scope["path"], connection.query_params)

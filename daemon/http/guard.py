@@ -37,7 +37,7 @@ def check(setup: HttpSetup, request: HTTPConnection) -> None:
     if not is_own and not _listed_origin(setup, request):
         raise HttpError(
             403,
-            "web pages of other sites may not ask, unless http.origins in the agent's configuration lists them",
+            "cross-origin requests are refused unless http.origins in the agent's configuration lists the origin",
         )
     if why := _refusal(setup, request):
         raise HttpError(403, why)

@@ -29,7 +29,7 @@ _ERRORS = {
     "413": "The body is too large.",
     "415": "The format is not enabled.",
     "429": "There are too many requests, or the cluster is unhealthy.",
-    "500": "The cluster cannot answer now. As in Nomad, also a refused job or an unknown region.",
+    "500": "The cluster is unavailable. As in Nomad, also a refused job or an unknown region.",
     "501": "encamp does not have this feature, or a server is too old for it.",
     "503": "The agent is stopping, or has lost its connection.",
 }

@@ -57,7 +57,7 @@ def page_response(request: Request) -> Response:
         return RedirectResponse(f"/ui/?{query}" if query else "/ui/")
     file = _files().get(path.removeprefix(_ASSETS) if path.startswith(_ASSETS) else "index.html")
     if file is None:
-        raise HttpError(404, "the web page has no such file")
+        raise HttpError(404, "the web UI has no such file")
     headers = _HEADERS | {"ETag": file.etag}
     if request.headers.get("if-none-match") == file.etag:
         return Response(status_code=304, headers=headers)

@@ -67,7 +67,7 @@ IGNORED: dict[tuple[str, str], str] = {
     ("task network", "mode"): "the mode belongs to the group's network block",
     ("resources", "disk"): "disk space belongs to the group: ephemeral_disk { size = ... }",
     ("resources", "iops"): "disk operations are not scheduled",
-    ("update", "stagger"): "max_parallel and min_healthy_time control the pace of a deployment",
+    ("update", "stagger"): "max_parallel and min_healthy_time control the speed of a deployment",
     ("service", "enable_tag_override"): "only the job file sets tags",
     ("service", "tagged_addresses"): "tagged addresses are a Consul feature",
     ("connect", "sidecar_task"): f"{_ENVOY}, with no resources of the job",

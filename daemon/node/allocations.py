@@ -136,7 +136,7 @@ class Allocations:
         runner = self.runners.get(alloc.id)
         if runner is not None:
             if alloc.client_status in _REPORTED_ENDS and not runner.confirmed.is_set():
-                runner.stop("The allocation had ended before the agent restarted", force=True)
+                runner.stop("The allocation had terminated before the agent restarted", force=True)
             else:
                 runner.confirmed.set()
             if alloc.alloc_modify_index > runner.placed.alloc.alloc_modify_index:
@@ -247,7 +247,7 @@ class Allocations:
             wait.cancel()
         if late:
             left = [runner.alloc_id for runner in runners if not runner.done.is_set()]
-            log.error("allocations have not ended within %g s: %s", limit_s, ", ".join(left))
+            log.error("allocations have not terminated within %g s: %s", limit_s, ", ".join(left))
 
     async def close(self) -> None:
         """End the runners, and leave their tasks as they are."""

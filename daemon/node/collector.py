@@ -103,14 +103,14 @@ class Collector:
             # together: with a write of the local state for each, removals fall behind a steady flow of short jobs
             if surplus := going[: max(0, len(self._runners) - self._limits.gc_max_allocs)]:
                 ids = [each.alloc_id for each in surplus]
-                log.info("removing ended allocations beyond gc_max_allocs: %s", ", ".join(ids))
+                log.info("removing terminated allocations beyond gc_max_allocs: %s", ", ".join(ids))
                 await self._remove(ids)
             for one in (*going[len(surplus) :], *kept):
                 use = await asyncio.to_thread(self._disk.use)
                 why = reason(use, self._limits)
                 if not why:
                     return
-                log.info("removing ended allocation %s: %s", one.alloc_id, why)
+                log.info("removing terminated allocation %s: %s", one.alloc_id, why)
                 await self._remove([one.alloc_id])
 
     async def collect_all(self) -> int:

@@ -94,7 +94,7 @@ class DetachedProcess(Generic[T, R]):
         except TimeoutError:
             self._kill()
             raise OSError(
-                f"{self._noun} did not answer within {ANSWER_S:g} s; see {self._directory / LOG}"
+                f"{self._noun} did not respond within {ANSWER_S:g} s; see {self._directory / LOG}"
             ) from None
 
     def _kill(self) -> None:
@@ -162,7 +162,7 @@ class DetachedProcess(Generic[T, R]):
         try:
             return decode(b"".join(chunks), self._report_type)
         except InvalidInput:
-            raise ConnectionResetError(f"{self._noun} has ended while it answered") from None
+            raise ConnectionResetError(f"{self._noun} exited while it was responding") from None
 
     def _spawn(self) -> int:
         path = self._directory / LOG

@@ -92,7 +92,7 @@ class Fingerprints:
         try:
             found = await asyncio.wait_for(asyncio.shield(running), _PROBE_S)
         except TimeoutError:
-            return self._failed(name, f"has not answered within {_PROBE_S:g} s")
+            return self._failed(name, f"has not responded within {_PROBE_S:g} s")
         except Exception as error:
             return self._failed(name, f"failed: {error}")
         if self.problems.pop(name, None) is None and found == self._found.get(name):

@@ -59,7 +59,7 @@ class Migration:
         if runner is None:
             raise NotFound("its node has removed its directory")
         if not runner.done.is_set():
-            raise Unavailable("it has not ended")
+            raise Unavailable("it has not terminated")
         self._read_at_ns[runner] = self._now_ns()
         tasks = tuple(task.name for task in runner.placed.group.tasks)
         try:

@@ -230,4 +230,4 @@ def _text(error: OSError) -> str:
         return f"TLS: {(error.reason or str(error)).lower().replace('_', ' ')}"
     if isinstance(error, ConnectionRefusedError):
         return "connection refused"
-    return "no answer in time" if isinstance(error, TimeoutError) else error.strerror or str(error)
+    return "no response in time" if isinstance(error, TimeoutError) else error.strerror or str(error)

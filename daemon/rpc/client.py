@@ -90,7 +90,7 @@ class Client:
         self._changed = Signal()
         #: how many connections it has had; the server may be another one whenever this changes.
         self.connections = 0
-        self._why = "no server has answered yet"
+        self._why = "no server has responded yet"
         #: the servers whose last handshake broke off.
         self._broken_off: set[Address] = set()
         self._failover = Failover()

@@ -86,7 +86,7 @@ class Call:
         if not self.rights.has(capability, name):
             why = f"it needs {needed(capability, name)}"
             if self.bearer is not None:
-                why += f"; {self.bearer} lacks that: {self.rights.reason(capability, name)}"
+                why += f", which {self.bearer} does not have: {self.rights.reason(capability, name)}"
             refuse(self.operation.name, why, capability=capability)
 
     def require_list(self, capability: str, namespace: str) -> None:

@@ -51,7 +51,7 @@ class HttpConnection(Calls):
             )
         if not (token.isascii() and token.isprintable()):
             raise InvalidInput(
-                "the token has characters that no token has; check -token, ENCAMP_TOKEN and NOMAD_TOKEN"
+                "the token contains invalid characters; check -token, ENCAMP_TOKEN and NOMAD_TOKEN"
             )
         self._token = token
         self._connect_s = connect_s or CONNECT_S
@@ -92,7 +92,7 @@ class HttpConnection(Calls):
             elif self._tls:
                 advice += "; it may need a certificate from -client-cert and -client-key"
             raise Unavailable(
-                f"no agent answers at {self.address}: {error.strerror or error}; {advice}", unconnected=True
+                f"no agent responds at {self.address}: {error.strerror or error}; {advice}", unconnected=True
             ) from None
         if self._protocol.state is not State.OPEN:
             self._socket.close()
@@ -120,7 +120,7 @@ class HttpConnection(Calls):
                 if isinstance(event, Response):
                     return event
             if self._protocol.handshake_exc is not None:
-                raise ConnectionError("the answer is not HTTP")
+                raise ConnectionError("the response is not HTTP")
         raise ConnectionError("the connection was closed")
 
     def _flush(self) -> None:
@@ -247,8 +247,8 @@ def _refusal(address: Address, answer: Response) -> EncampError:
     if answer.status_code in (401, 403):
         return PermissionDenied(f"{address} has refused the connection: {why}")
     return Unavailable(
-        f"{address} has answered with status {answer.status_code}: {why}; the address must be that of an encamp agent, "
-        "or of a proxy that passes WebSockets on"
+        f"{address} responded with status {answer.status_code}: {why}; the address must be that of an encamp agent, "
+        "or of a proxy that forwards WebSockets"
     )
 
 

@@ -86,7 +86,7 @@ class Peer:
             with self._dispatcher.deadlines.within(timeout_s):
                 return await future
         except TimeoutError:
-            raise DeadlineExceeded(f"no answer to {name} from {self.name} within {timeout_s:g} s") from None
+            raise DeadlineExceeded(f"no response to {name} from {self.name} within {timeout_s:g} s") from None
         finally:
             # still in the table: neither answered nor failed with the connection
             if self._waiting.pop(call_id, None) is not None:

@@ -63,7 +63,7 @@ class Calls(ABC):
             frame = self._receive(until - time.monotonic())
             if frame is None:
                 raise DeadlineExceeded(
-                    f"no answer to {method.name} from {self.address} within {timeout_s:g} s"
+                    f"no response to {method.name} from {self.address} within {timeout_s:g} s"
                 )
             header, body = frame
             if header.call_id != call_id or header.from_initiator:
@@ -191,16 +191,16 @@ class Connection(Calls):
         tried = " or ".join(str(target) for target in targets)
         if address or environment.get("ENCAMP_ADDR"):
             raise Unavailable(
-                f"no agent answers at {tried}: check that it runs and can be reached, or name another server "
+                f"no agent responds at {tried}: check that it runs and can be reached, or name another server "
                 "with -address or ENCAMP_ADDR"
             )
         if here := live_sockets(default_socket(environment)):
             found = " or ".join(f"`-address ipc://{path}`" for path in here)
             raise Unavailable(
-                f"no agent answers at {tried}, but you have other agents running on this machine: use {found}"
+                f"no agent responds at {tried}, but you have other agents running on this machine: use {found}"
             )
         raise Unavailable(
-            f"no agent answers at {tried}: start one with `encamp agent -dev`, or name its address "
+            f"no agent responds at {tried}: start one with `encamp agent -dev`, or name its address "
             "with -address or ENCAMP_ADDR"
         )
 

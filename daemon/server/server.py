@@ -285,7 +285,7 @@ class Server:
         return self.leader
 
     async def _lead(self, log_: Log) -> None:
-        log.info("this server leads in term %d", log_.term)
+        log.info("this server is the leader in term %d", log_.term)
         leader = Leader(
             self.context,
             self.config,
@@ -319,7 +319,7 @@ class Server:
             async with self._transition:
                 self._grace.note(self.ports.clock.mono_s(), has_leader=bool(log_.leader))
                 if self._leader is not None and not (log_.is_leader and log_.term == term):
-                    log.info("this server leads no more")
+                    log.info("this server is no longer the leader")
                     await self._stop_leading()
                     continue
                 if self._leader is None and log_.is_leader:

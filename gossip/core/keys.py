@@ -90,12 +90,12 @@ def judge(result: QueryResult) -> tuple[dict[str, KeyAnswer], dict[str, str]]:
     for name in result.asked:
         payload = replies.get(name)
         if payload is None:
-            missing[name] = "no answer"
+            missing[name] = "no response"
             continue
         try:
             answer = _decode_answer(payload)
         except (msgspec.MsgspecError, UnicodeError, RecursionError, ValueError):
-            missing[name] = "an answer that is not understood"
+            missing[name] = "an invalid response"
             continue
         answers[name] = answer
         if answer.error:

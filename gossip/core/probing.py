@@ -174,7 +174,7 @@ class Prober:
         if probe.reached:
             context.metrics.probes_by_stream += 1
             context.notice(
-                "udp_blocked", target.name, "answers by TCP but not by UDP; look at firewalls and NAT"
+                "udp_blocked", target.name, "responds over TCP but not over UDP; check firewalls and NAT"
             )
             return
         context.metrics.probes_failed += 1

@@ -79,7 +79,7 @@ class MemoryTransport:
                 reply = await target._serve(data, self._address)
                 await asyncio.sleep(links.stream_delay_s())
         except TimeoutError as error:
-            raise StreamFailed(f"no answer within {timeout_s:.1f} s") from error
+            raise StreamFailed(f"no response within {timeout_s:.1f} s") from error
         frame = _frame(self._head, reply) if reply else None
         if frame is None:
             raise StreamFailed(UNANSWERED)

@@ -243,7 +243,7 @@ class World:
         self._count += 1
         number = self._count
         self._streams[number] = (host, action.op)
-        self.at(self.now + action.timeout_s, self._finish, number, None, "no answer in time")
+        self.at(self.now + action.timeout_s, self._finish, number, None, "no response in time")
         target = self.by_address.get(action.address)
         delay = self.links.stream_delay_s()
         if not self.links.streams_pass(host.address, action.address):
@@ -263,7 +263,7 @@ class World:
         if opened is None or not self.links.streams_pass(host.address, opened[0].address):
             return
         delay = self.links.stream_delay_s()
-        error = "" if action.data is not None else "closed without an answer"
+        error = "" if action.data is not None else "closed without a response"
         self.at(self.now + delay, self._finish, action.stream, action.data, error)
 
     def _finish(self, number: int, data: bytes | None, error: str) -> None:

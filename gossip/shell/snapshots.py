@@ -87,7 +87,7 @@ class SnapshotWriter:
                 await self.flush()
         except TimeoutError:
             log.error(
-                "snapshot %s: the disk did not answer within %.0f s; its end is lost",
+                "snapshot %s: the disk did not respond within %.0f s; its end is lost",
                 self.path,
                 _CLOSE_WITHIN_S,
             )

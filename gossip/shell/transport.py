@@ -19,8 +19,8 @@ OnFrame = Callable[[bytes, Address], Awaitable[bytes | None]]
 
 
 UNANSWERED = (
-    "it closed the connection without an answer; probably its label or its keys differ from this member's, "
-    "or it is no gossip member"
+    "it closed the connection without a response; probably its label or its keys differ from this member's, "
+    "or it is not a gossip member"
 )
 """The text of a StreamFailed. A member never answers what it cannot read, so that strangers learn nothing."""
 

@@ -193,11 +193,11 @@ class UdpTransport:
         except (ConnectionResetError, BrokenPipeError) as error:
             raise StreamFailed(UNANSWERED) from error
         except TimeoutError as error:
-            raise StreamFailed(f"no answer within {timeout_s:.1f} s") from error
+            raise StreamFailed(f"no response within {timeout_s:.1f} s") from error
         except (OSError, OverflowError, ValueError) as error:
             raise StreamFailed(f"cannot connect: {error}") from error
         except DecodeError as error:
-            raise StreamFailed(f"the answer is not understood ({error})") from error
+            raise StreamFailed(f"the response is not understood ({error})") from error
         finally:
             if writer is not None:
                 await _close(writer)

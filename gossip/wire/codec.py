@@ -119,7 +119,7 @@ def decode_exchange(data: bytes) -> tuple[Exchange, list[Entry], list[UserEventM
         raise DecodeError("malformed", "not a push/pull")
     (length,) = struct.unpack_from(">I", data, 1)
     if length > len(data) - 5:
-        raise DecodeError("malformed", "push/pull head is cut")
+        raise DecodeError("malformed", "push/pull header is truncated")
     entries: list[Entry] = []
     events: list[UserEventMessage] = []
     try:

@@ -151,7 +151,7 @@ class DockerDriver(Driver):
                 info = await self.engine.ask_json("/info")
                 found = attributes(version, info, await self._bridge())
         except TimeoutError:
-            why = f"the Docker engine did not answer within {FINGERPRINT_TIMEOUT_S:g} s"
+            why = f"the Docker engine did not respond within {FINGERPRINT_TIMEOUT_S:g} s"
             return Fingerprint(health="unhealthy", description=why)
         except DriverError as error:
             health = "unhealthy" if self._seen_engine else "undetected"

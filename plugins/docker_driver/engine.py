@@ -87,7 +87,7 @@ class Engine:
             ) from error
         except requests.exceptions.Timeout as error:
             raise EngineDown(
-                f"the Docker engine at {self.address.url} did not answer within {self.call_timeout_s} s"
+                f"the Docker engine at {self.address.url} did not respond within {self.call_timeout_s} s"
             ) from error
         except (requests.exceptions.RequestException, docker.errors.DockerException, OSError) as error:
             self._forget()
@@ -182,7 +182,7 @@ class Engine:
                         return found
         except TimeoutError as error:
             raise EngineDown(
-                f"the Docker engine at {self.address.url} did not answer within {timeout_s:g} s"
+                f"the Docker engine at {self.address.url} did not respond within {timeout_s:g} s"
             ) from error
         return {}
 

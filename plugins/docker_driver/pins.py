@@ -77,7 +77,7 @@ class Pins:
             raise DriverError(f"the source {inside!r} of a mount does not exist in {root}") from None
         except NotADirectoryError:
             raise DriverError(
-                f"the source {inside!r} of a mount leads through a symbolic link or a file"
+                f"the source {inside!r} of a mount passes through a symbolic link or a file"
             ) from None
 
     def _mount(self, container: str, parent: Folder, name: str) -> str:

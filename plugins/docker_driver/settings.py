@@ -51,7 +51,7 @@ class LoggingSettings(_Block, frozen=True, kw_only=True):
     Empty: the one that keeps most output, because a task can write faster than the driver reads.
     """
 
-    #: The engine's log driver. The default is `local`, or `json-file` if the engine lacks that.
+    #: The engine's log driver. The default is `local`, or `json-file` if the engine does not support `local`.
     type: str = ""
     #: The options of the log driver.
     config: dict[str, str] = {}
@@ -77,7 +77,7 @@ class GcSettings(_Block, frozen=True, kw_only=True):
     image: bool = True
     #: How long an unused image is kept.
     image_delay: str = "3m"
-    #: Remove a container when its task has ended.
+    #: Remove a container when its task has terminated.
     container: bool = True
     #: Containers that have this node's label but belong to no known task.
     dangling_containers: DanglingSettings = DanglingSettings()

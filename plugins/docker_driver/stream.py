@@ -170,7 +170,9 @@ async def open_stream(
                 head = await reader.readuntil(b"\r\n\r\n")
                 status = _status(head)
         except (OSError, EOFError, TimeoutError, asyncio.LimitOverrunError) as error:
-            raise EngineDown(f"the Docker engine at {address.url} did not answer {method} {path}") from error
+            raise EngineDown(
+                f"the Docker engine at {address.url} did not respond to {method} {path}"
+            ) from error
         stream = EngineStream(reader, writer, status)
         if status >= 400:
             raise refusal(status, await _reason(stream, head))
@@ -235,7 +237,7 @@ def refusal(status: int, body: bytes) -> EngineError:
         if isinstance(found, dict) and found.get("message"):
             text = str(found["message"])
     return EngineError(
-        text or f"the Docker engine answered {status}", status=status, recoverable=status >= 500
+        text or f"the Docker engine returned {status}", status=status, recoverable=status >= 500
     )
 
 

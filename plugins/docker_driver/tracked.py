@@ -87,7 +87,9 @@ class Tracked:
             self._pump.container_ended()
             done, _ = await asyncio.wait([self._pumping], timeout=DRAIN_TIMEOUT_S)
             if not done:
-                self.logger.warning("task %s has ended, its last output is still being written", self.task_id)
+                self.logger.warning(
+                    "task %s has exited; its last output is still being written", self.task_id
+                )
         return result
 
     async def _container_end(self) -> ExitResult:

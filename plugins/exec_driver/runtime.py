@@ -64,7 +64,7 @@ async def call(argv: list[str], timeout_s: float = _CALL_S) -> tuple[int, str]:
             process.kill()
             await process.wait()
         if isinstance(error, TimeoutError):
-            raise DriverError(f"{argv[0]} did not end within {timeout_s:g} s", recoverable=True) from None
+            raise DriverError(f"{argv[0]} did not finish within {timeout_s:g} s", recoverable=True) from None
         raise
     return process.returncode or 0, output.decode(errors="replace")
 

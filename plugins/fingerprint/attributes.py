@@ -32,7 +32,7 @@ ATTRIBUTES = {
         "attr.cpu.numcores": "The number of cores that the agent may use.",
         "attr.cpu.reservablecores": "The number of cores that `cores` can reserve.",
         "attr.cpu.frequency": "The speed of the fastest core in MHz.",
-        "attr.cpu.frequency.source": "Where that figure was read.",
+        "attr.cpu.frequency.source": "The source of that value.",
         "attr.cpu.totalcompute": "The speed of all cores together in MHz.",
         "attr.cpu.usablecompute": "The same without what `reserved` keeps back.",
         "attr.numa.node.count": "The number of NUMA nodes.",
@@ -40,7 +40,7 @@ ATTRIBUTES = {
         "attr.unique.storage.volume": "The device that has the allocations' directories.",
         "attr.unique.storage.bytestotal": "Its size in bytes.",
         "attr.unique.storage.bytesfree": "Its free space in bytes.",
-        "attr.unique.storage.problem": "Which disk is full, while the node takes no new work for that reason.",
+        "attr.unique.storage.problem": "Which disk is full, while the node accepts no new allocations for that reason.",
     },
     "Operating system": {
         "attr.kernel.name": "`linux`.",

@@ -73,13 +73,13 @@ def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
         )
     except subprocess.TimeoutExpired:
         raise PluginProcessError(
-            f"it did not answer for {limit_s:g} s, because a call in the plugin blocks"
+            f"it did not respond for {limit_s:g} s, because a call in the plugin blocks"
         ) from None
     except OSError as error:
         raise PluginProcessError(str(error)) from error
     if done.returncode != 0:
         last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise PluginProcessError(last or f"its process ended with status {done.returncode}")
+        raise PluginProcessError(last or f"its process exited with status {done.returncode}")
     return done.stdout.rstrip(b"\n").rpartition(b"\n")[2]
 
 

@@ -94,7 +94,7 @@ class HostedPlugin:
             async with asyncio.timeout(None if due_s is None else max(_QUESTION_S, due_s - time.monotonic())):
                 return await question
         except TimeoutError:
-            why = self.process.problem or "did not answer in time while the agent started"
+            why = self.process.problem or "did not respond in time while the agent started"
             raise DriverError(f"plugin {self.process.name!r} {why}", recoverable=True) from None
 
 

@@ -29,7 +29,7 @@ class HostedFingerprinter(Fingerprinter):
         except ChannelLost:
             raise RuntimeError(f"{who} exited during a call (`probe`)") from None
         except TimeoutError:
-            raise RuntimeError(f"{who} did not answer within {_PROBE_S:g} s (`probe`)") from None
+            raise RuntimeError(f"{who} did not respond within {_PROBE_S:g} s (`probe`)") from None
 
     async def _ask(self, request: ProbeRequest) -> ProbeResult:
         process = self.plugin.process

@@ -127,7 +127,7 @@ class PluginProcess:
                 await asyncio.wait([serving], timeout=_PING_S)
                 await answer_within(_ANSWER_S, pid, channel.call("ping", type(None)))
         except TimeoutError:
-            return f"did not answer for {limit_s:g} s, because a call in the plugin blocks; it was killed"
+            return f"did not respond for {limit_s:g} s, because a call in the plugin blocks; it was killed"
         except (WrongAnswer, Unexpected) as error:
             return f"violates the plugin protocol: {error}"
         except ChannelLost:

@@ -68,7 +68,7 @@ class NvidiaPlugin(DevicePlugin):
         lost = [gpu for gpu in self._known.values() if broken and gpu.id not in present]
         groups: dict[str, list[Device]] = {}
         for gpu in (*found, *lost):
-            reason = "" if gpu.id in present else f"it does not answer: {broken}"
+            reason = "" if gpu.id in present else f"it does not respond: {broken}"
             device = Device(id=gpu.id, healthy=not reason, reason=reason, pci_bus_id=gpu.pci_bus_id)
             groups.setdefault(gpu.name, []).append(device)
         facts = {gpu.name: gpu.attributes for gpu in (*lost, *found)}

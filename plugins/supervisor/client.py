@@ -226,7 +226,7 @@ class SupervisorClient:
                 return
         except TimeoutError:
             self._keeper.logger.info(
-                "task %s did not end within %g s of signal %d", task_id, timeout_s, number
+                "task %s did not finish within %g s of signal %d", task_id, timeout_s, number
             )
         except TaskNotFound:
             pass  # the task ended between the two calls; its remaining processes are being killed
@@ -238,7 +238,7 @@ class SupervisorClient:
             return
         except TimeoutError:
             raise DriverError(
-                f"task {task_id!r} has not ended {KILL_S:g} s after SIGKILL", recoverable=True
+                f"task {task_id!r} has not exited {KILL_S:g} s after SIGKILL", recoverable=True
             ) from None
 
     async def destroy(self, task_id: str) -> None:
@@ -282,7 +282,7 @@ class SupervisorClient:
             raise
         except LinkLost:
             raise SupervisorUnavailable(
-                f"the supervisor ended while a command ran in task {task_id!r}"
+                f"the supervisor exited while a command ran in task {task_id!r}"
             ) from None
         except Failure as failure:
             raise error_of(failure) from None

@@ -77,14 +77,14 @@ class Connection:
         if not self.is_open:
             return
         if len(self._queue) >= _QUEUE_MAX_COUNT:
-            log(f"client {self.pid}: does not read its answers; closing its connection")
+            log(f"client {self.pid}: does not read its responses; closing its connection")
             self.close()
             return
         data, _, body = protocol.encode(message)
         if body is not None:
             # answers are always small enough; see LIST_PAGE_COUNT
             os.close(body)
-            raise protocol.BadMessage("answer too long")
+            raise protocol.BadMessage("response too long")
         self._queue.append(data)
         self._flush()
 

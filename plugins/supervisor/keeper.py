@@ -217,7 +217,7 @@ class Keeper:
                     await self._connect()
                     break
                 except (DriverError, Failure, LinkLost, TimeoutError) as error:
-                    self.problem = str(error) or "it did not answer in time"
+                    self.problem = str(error) or "it did not respond in time"
                     delay_s = min(5.0, delay_s * 2 or 0.2)
                     self.logger.error(
                         "supervisor of %s: %s; next try in %.1f s", self.directory, error, delay_s
@@ -302,7 +302,7 @@ class Keeper:
             async with asyncio.timeout(seconds + 1.0):
                 return await future
         except TimeoutError:
-            raise self._unavailable(f"did not answer {op!r}", seconds) from None
+            raise self._unavailable(f"did not respond to {op!r}", seconds) from None
         finally:
             link.forget(number)
 

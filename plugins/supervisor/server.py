@@ -346,7 +346,7 @@ class Supervisor:
             raise Refused("busy", f"{len(running)} tasks run here; stop them first, or force it")
         if self.backlog and not message.get("force"):
             raise Refused(
-                "busy", "the output of ended tasks is not written yet; free disk space, or force it"
+                "busy", "the output of terminated tasks is not written yet; free disk space, or force it"
             )
         self._stopping = True
         for task in running:

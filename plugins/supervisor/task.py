@@ -244,7 +244,7 @@ class Task:
         stat = read_stat(pid) if pid else None
         if (code is not None and code != 0) or stat is None:
             word = "an unknown status" if code is None else f"status {code}"
-            self.fail(StartError("launch", f"the runtime ended with {word}", status=code))
+            self.fail(StartError("launch", f"the runtime exited with {word}", status=code))
             return
         fd = open_process(pid, stat.start)
         if fd is None:

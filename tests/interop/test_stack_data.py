@@ -134,7 +134,7 @@ def test_an_image_from_another_engine_is_pushed_or_refused(encamp, tmp_path, mon
     shim.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     encamp.up("app", BUILT, WORD="one", POLICY="build", fails=True)
-    assert "has another Docker engine" in encamp.said
+    assert "uses a different Docker engine" in encamp.said
     with subprocess.Popen(["docker-registry", "serve", config]) as registry:
         try:
             encamp.up(

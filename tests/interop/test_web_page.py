@@ -481,7 +481,7 @@ def test_the_overview_says_that_a_server_has_failed(tmp_path, page):
         cluster.start()
         url = wait_for("the agent", lambda: cluster.run("ui", "-show-url").stdout.strip(), 60)
         page.goto(url)
-        shows(page, "3 servers · led by")
+        shows(page, "3 servers · leader:")
         cluster.servers["server3"].kill()
         shows(page, "2 of 3 servers alive")
         shows(page, "one more failure loses the quorum")

@@ -66,7 +66,7 @@ class SimGossip:
         world.later(world.network.delay_s(here, there), request)
         await asyncio.wait([answer], timeout=timeout_s)
         if not answer.done():
-            raise StreamFailed(f"no answer within {timeout_s:.1f} s")
+            raise StreamFailed(f"no response within {timeout_s:.1f} s")
         frame = self._frame(answer.result() or b"")
         if frame is None:
             raise StreamFailed(UNANSWERED)

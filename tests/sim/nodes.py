@@ -68,7 +68,7 @@ class SimHost:
             raise
         task.cancel()
         await asyncio.wait([task])
-        raise TimeoutError(f"the driver did not answer within {timeout_s:g} s")
+        raise TimeoutError(f"the driver did not respond within {timeout_s:g} s")
 
     async def stop(self):
         self._stopping = True

@@ -66,7 +66,7 @@ class SimLink:
         if self.lost.done():
             raise self.lost.result()
         if not self._up.done():
-            raise Unavailable(f"no answer from {self.address} within {timeout_s:g} s", retry_after_s=1)
+            raise Unavailable(f"no response from {self.address} within {timeout_s:g} s", retry_after_s=1)
 
     def _send(self, header, body):
         if self._wire is not None:

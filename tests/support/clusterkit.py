@@ -253,7 +253,7 @@ class MemoryConnection:
                     await asyncio.Event().wait()  # it is never heard
                 return answer
         except TimeoutError:
-            raise DeadlineExceeded(f"no answer to {name}") from None
+            raise DeadlineExceeded(f"no response to {name}") from None
 
     @asynccontextmanager
     async def stream(self, method: Any, request: Any) -> AsyncIterator[Stream]:

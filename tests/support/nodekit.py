@@ -84,7 +84,7 @@ class Server:
         """ServerPort."""
         await asyncio.sleep(0)
         if self.away:
-            raise Unavailable("no server answers")
+            raise Unavailable("no server responds")
         handler = getattr(self, "on_" + method.name.replace(".", "_"))
         answer = await asyncio.wait_for(handler(request), timeout_s)
         return msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=method.response)

@@ -110,7 +110,7 @@ METRICS: dict[str, Metric] = {
     "encamp_task_memory_bytes": Metric("gauge", "Resident memory of a running task", _TASK),
     "encamp_task_restarts_total": Metric("counter", "Restarts of a task", _TASK),
     "encamp_route_requests_total": Metric("counter", "Requests for a route, on this ingress node", _ROUTE),
-    "encamp_route_errors_total": Metric("counter", "Its responses with a status from 500", _ROUTE),
+    "encamp_route_errors_total": Metric("counter", "Its responses with a 5xx status", _ROUTE),
     "encamp_route_timed_requests_total": Metric("counter", "Its requests other than WebSockets", _ROUTE),
     "encamp_route_request_seconds_total": Metric("counter", "The time that those have taken", _ROUTE),
     "encamp_connect_open_connections": Metric("gauge", "Open connections in the service mesh", _LINK),

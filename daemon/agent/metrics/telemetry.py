@@ -85,7 +85,7 @@ class Telemetry:
             parts.append(f"server ({role}): {_many(nodes, 'node')}")
         if node is not None:
             running = sum(not runner.done.is_set() for runner in node.runners.values())
-            reached = "" if node.ready.is_set() else ", no server has answered yet"
+            reached = "" if node.ready.is_set() else ", no server has responded yet"
             parts.append(f"node: {_many(running, 'allocation')}{reached}")
         return "; ".join(parts)
 

@@ -172,7 +172,7 @@ class Folder:
 
     def _check_inside(self, path: Path) -> None:
         if not is_inside(path, self.root):
-            raise InvalidInput(f"{path} leads outside of the repository")
+            raise InvalidInput(f"{path} points outside the repository")
 
     def _data(self, file: Path) -> bytes:
         self._check_inside(file)

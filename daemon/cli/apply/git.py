@@ -38,7 +38,7 @@ def _git(folder: Path, *arguments: str) -> str:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise Unavailable(f"git {arguments[0]} has not ended within {_LIMIT_S:g} s") from None
+        raise Unavailable(f"git {arguments[0]} did not finish within {_LIMIT_S:g} s") from None
     except OSError as error:
         raise Unavailable(f"git cannot be run: {error.strerror}; install it") from None
     if done.returncode:

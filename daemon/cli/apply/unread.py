@@ -57,7 +57,7 @@ def search(paths: Iterable[Path], root: str) -> Iterator[Unread]:
         path = waiting.pop()
         try:
             if not is_inside(path, root):
-                yield Unread(f"{path} leads outside of the repository")
+                yield Unread(f"{path} points outside the repository")
             elif not path.is_dir():
                 yield _file(path)
             elif (real := os.path.realpath(path)) not in seen:

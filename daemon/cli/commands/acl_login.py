@@ -67,7 +67,7 @@ def _method_options(*, required: bool) -> _Decorator:
         option("-token-name-format", metavar="TEXT",
                help="Name of the tokens, which can contain ${value.NAME}, ${auth_method_name} and "
                "${auth_method_type}."),
-        option("-default/-no-default", "default", default=None, help="Use it for `encamp login` without -method."),
+        option("-default/-no-default", "default", default=None, help="Make this the default for `encamp login`."),
         option("-config", metavar="JSON", required=required,
                help="The configuration; @FILE reads a file, and - reads standard input."),
         json_option,
@@ -178,7 +178,7 @@ method_delete = resources.delete_command(
 def _rule_options(*, required: bool) -> _Decorator:
     # fmt: off
     return _all(
-        option("-description", metavar="TEXT", help="A description for people."),
+        option("-description", metavar="TEXT", help="A human-readable description."),
         option("-selector", metavar="EXPRESSION",
                help="Condition on the claims, such as 'web in list.groups'. An empty one matches every login."),
         option("-bind-type", type=_choice("role", "policy", "management"), required=required,

@@ -16,7 +16,7 @@ from daemon.model.acl import AclRole, Link, Policy, Workload
 from daemon.model.errors import InvalidInput
 
 _USERS_MAX = 10
-_description_option = option("-description", metavar="TEXT", help="A description, for people.")
+_description_option = option("-description", metavar="TEXT", help="A human-readable description.")
 _policies_option = option(
     "-policy", "policies", multiple=True, metavar="NAME", help="A policy of the role. Can be repeated."
 )
@@ -31,8 +31,8 @@ _policies_option = option(
 @click.argument("file", type=click.Path(allow_dash=True))
 @_description_option
 @option("-job", default="", metavar="ID", help="Attach the policy to the tasks of this job.")
-@option("-group", default="", metavar="NAME", help="Attach it to only this group of the job.")
-@option("-task", default="", metavar="NAME", help="Attach it to only this task of the group.")
+@option("-group", default="", metavar="NAME", help="Attach the policy to only this group of the job.")
+@option("-task", default="", metavar="NAME", help="Attach the policy to only this task of the group.")
 @with_session
 def apply(
     session: Session, name: str, file: str, description: str | None, job: str, group: str, task: str
@@ -77,7 +77,7 @@ def apply(
 @resources.name_argument(api.POLICIES)
 @with_session
 def delete(session: Session, name: str) -> None:
-    """Delete a policy. Its tokens lose its rights at once."""
+    """Delete a policy. Tokens with this policy lose its permissions immediately."""
     session.call(api.POLICY_DELETE, name=name)
     session.console.line(f'Deleted the ACL policy "{name}".')
     roles, tokens = resources.all_of(session, api.ROLES), resources.all_of(session, api.TOKENS)
@@ -164,7 +164,7 @@ def update_role(
 @click.argument("role", shell_complete=complete.names(api.ROLES))
 @with_session
 def delete_role(session: Session, role: str) -> None:
-    """Delete a role, by its id or its name. Its tokens lose its policies at once."""
+    """Delete a role, by its id or its name. Tokens with this role lose its policies immediately."""
     found = _role(session, role)
     session.call(api.ROLE_DELETE, id=found.id)
     session.console.line(f'Deleted the ACL role "{found.name}".')
@@ -201,7 +201,7 @@ def _role(session: Session, text: str, *, by_name: bool = False) -> AclRole:
 @json_option
 @with_session
 def check(session: Session, operation: str, name: str, as_json: bool) -> int:
-    """Say whether a token may do something, and by which rule. Exits with 2 if it may not.
+    """Check whether a token may do something, and by which rule. Exits with 2 if it may not.
 
     OPERATION is a name such as Job.Register, or a capability such as read-logs; without one, all operations are listed.
     NAME is the path of a variable, or the name of a node pool or host volume.

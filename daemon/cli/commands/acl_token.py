@@ -42,7 +42,7 @@ def _token_options(function: Callable[..., Any]) -> Callable[..., Any]:
             type=click.Choice(["client", MANAGEMENT]),
             help="A client token has the rights of its policies and roles; a management token has all.",
         ),
-        option("-name", metavar="NAME", help="A name for people; the audit log and job history show it."),
+        option("-name", metavar="NAME", help="A human-readable name; the audit log and job history show it."),
     ):
         function = each(function)
     return function
@@ -66,9 +66,7 @@ def bootstrap(session: Session, file: Any, as_json: bool) -> None:
 @command("create", example="encamp acl token create -name shop-ci -policy shop-deploy -ttl 8h")
 @_token_options
 @option("-global", "is_global", is_flag=True, help="Make the token valid in all regions.")
-@option(
-    "-ttl", "ttl_s", type=DURATION, help="Let the token expire after this time, such as 8h. Default: never."
-)
+@option("-ttl", "ttl_s", type=DURATION, help="Lifetime of the token, such as 8h. Default: unlimited.")
 @with_session
 def create(
     session: Session,
@@ -142,7 +140,7 @@ def _warn_of_missing(session: Session, policies: tuple[str, ...]) -> None:
 @click.argument("accessor")
 @with_session
 def delete(session: Session, accessor: str) -> None:
-    """Delete a token. Its streams, such as followed logs and shells, end at once."""
+    """Delete a token. Its streams, such as followed logs and shells, are closed immediately."""
     session.call(api.TOKEN_DELETE, id=accessor)
     session.console.line(f"Deleted the token {accessor}.")
 

@@ -107,7 +107,7 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
 @option(
     "-authoritative-region",
     metavar="NAME",
-    help="Region whose namespaces and ACL objects all others copy.",
+    help="Region whose namespaces and ACL objects all other regions replicate.",
 )
 @option("-client", is_flag=True, help="Run a node.")
 @option(
@@ -130,7 +130,7 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
 def agent(ctx: click.Context, /, dev: bool, config: tuple[str, ...], **flags: Any) -> int:
     """Run an agent until SIGINT or SIGTERM; it then exits with 0.
 
-    With -dev, the agent stops its tasks at the end. Otherwise they continue to run, and the next agent takes them over.
+    With -dev, the agent stops its tasks on exit. Otherwise they continue to run, and the next agent takes them over.
     Flags override files, and later files override earlier ones.
     """
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -174,7 +174,7 @@ def _web_ui(config: AgentConfig) -> str:
     if not (config.http.enabled and config.http.serves_ui):
         return "off"
     url = f"{'https' if config.tls.http else 'http'}://{host_port(config.http_address, config.ports.http)}/ui"
-    return url if config.ports.http else "on a free port; `encamp ui` finds it"
+    return url if config.ports.http else "on a dynamic port; run `encamp ui` to open it"
 
 
 def banner(config: AgentConfig, files: Sequence[str]) -> Report:
@@ -187,10 +187,10 @@ def banner(config: AgentConfig, files: Sequence[str]) -> Report:
         ("Region", f"{config.region} (DC: {config.datacenter})"),
         ("Server", str(config.server.enabled).lower()),
         ("Node", str(config.client.enabled).lower()),
-        ("RPC", f"{config.listens_on('rpc')}:{config.ports.rpc}" if config.serves_tcp else "ipc socket only"),
+        ("RPC", f"{config.listens_on('rpc')}:{config.ports.rpc}" if config.serves_tcp else "IPC socket only"),
         ("Web UI", _web_ui(config)),
         ("Data", config.data_dir or "temporary"),
         ("Log Level", config.log.level),
         ("Files", ", ".join(files)),
     ]
-    return ["==> encamp agent configuration:", "", *pairs(items), "", "==> The log follows:", ""]
+    return ["==> encamp agent configuration:", "", *pairs(items), "", "==> Log output:", ""]

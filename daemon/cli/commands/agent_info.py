@@ -13,7 +13,7 @@ from daemon.cli.with_session import with_session
 @json_option
 @with_session
 def agent_info(session: Session, as_json: bool) -> None:
-    """Show the version, the roles and the current figures of the agent that this command connects to."""
+    """Show the version, the roles and the current statistics of the agent that this command connects to."""
     answer, console = session.call(AGENT_SELF), session.console
     if as_json:
         console.json(answer)

@@ -27,7 +27,7 @@ _SEND_S = 45.0
 @json_option
 @with_session
 def list_(session: Session, as_json: bool) -> None:
-    """List what is wrong now, in all namespaces that you may read, and the silences. This needs no notifier."""
+    """List active alerts, in all namespaces that you may read, and the silences. This needs no notifier."""
     pages = list(session.pages(api.ALERT_LIST, namespace=session.settings.namespace or "*"))
     alerts, silences = [each for page in pages for each in page.alerts], pages[0].silences
     session.show(
@@ -39,13 +39,13 @@ def list_(session: Session, as_json: bool) -> None:
 
 @command("silence", example="encamp alerts silence -for 2h node/m3\nencamp alerts silence '*/staging'")
 @click.argument("pattern")
-@option("-for", "duration_s", type=DURATION, default=3600.0, help="How long. Default: 1h.")
+@option("-for", "duration_s", type=DURATION, default=3600.0, help="Duration of the silence. Default: 1h.")
 @option("-m", "comment", default="", metavar="TEXT", help="Reason for the silence. `encamp alerts` shows it.")
 @with_session
 def silence(session: Session, pattern: str, duration_s: float, comment: str) -> None:
-    """Send no notifications about some alerts for a time.
+    """Silence notifications for matching alerts temporarily.
 
-    PATTERN is the id of an alert, or its beginning up to a slash. `*` matches any text.
+    PATTERN is the id of an alert, or a prefix up to a slash. `*` matches any text.
     """
     duration_ns = int(min(duration_s, 1e9) * NS_PER_S)
     session.call(api.ALERT_SILENCE, pattern=pattern, duration_ns=duration_ns, comment=comment)
@@ -84,7 +84,7 @@ def apply(session: Session, file: str, is_json: bool) -> None:
 @resources.name_argument(api.NOTIFIERS)
 @with_session
 def test(session: Session, name: str) -> None:
-    """Let the leader send a test message, and call the heartbeat URL."""
+    """Send a test message from the leader, and call the heartbeat URL."""
     session.call(api.NOTIFIER_TEST, name=name, timeout_s=_SEND_S)
     session.console.line(f'Notifier "{clean(name)}" has delivered a test message.')
 

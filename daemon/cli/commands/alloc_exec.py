@@ -157,7 +157,7 @@ class _Run:
             except TimeoutError:
                 return None
             if data is None:
-                raise PeerFault("the node ended the session without an exit code")
+                raise PeerFault("the node closed the session without an exit code")
             frame = decode(data, ExecOutput)
             if frame.stdout:
                 write_raw(sys.stdout, frame.stdout)

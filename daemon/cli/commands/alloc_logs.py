@@ -33,9 +33,7 @@ job_option = option(
     help="Use the newest allocation of this job, preferably a running one.",
     shell_complete=complete.jobs,
 )
-timestamps_option = option(
-    "-timestamps", is_flag=True, help="Put the time at which it was written before each line."
-)
+timestamps_option = option("-timestamps", is_flag=True, help="Prefix each line with its timestamp.")
 since_option = option(
     "-since",
     "since_ns",

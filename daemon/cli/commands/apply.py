@@ -51,7 +51,7 @@ DRIFT = 2
     "name",
     default="",
     metavar="NAME",
-    help="Name of the set. Default: that of the folder or repository.",
+    help="Name of the set. Default: the name of the folder or repository.",
 )
 @option("-detach", is_flag=True, help="Do not wait until the jobs are healthy, not even to prune.")
 @option(
@@ -60,7 +60,7 @@ DRIFT = 2
     type=DURATION,
     default=900.0,
     metavar="TIME",
-    help="Longest wait for that. Default: 15m.",
+    help="Timeout for jobs to become healthy. Default: 15m.",
 )
 @option("-watch", is_flag=True, help="Follow a git repository, and apply each new commit without asking.")
 @option(
@@ -70,10 +70,16 @@ DRIFT = 2
     help="With -watch: also undo changes between commits, except automatic reverts.",
 )
 @option(
-    "-branch", default="", metavar="NAME", help="With -watch: the branch. Default: that of the repository."
+    "-branch",
+    default="",
+    metavar="NAME",
+    help="With -watch: the branch. Default: the repository's default branch.",
 )
 @option(
-    "-path", default="", metavar="DIR", help="With -watch: the folder in the repository. Default: all of it."
+    "-path",
+    default="",
+    metavar="DIR",
+    help="With -watch: the folder in the repository. Default: the repository root.",
 )
 @option(
     "-interval",
@@ -81,7 +87,7 @@ DRIFT = 2
     type=DURATION,
     default=30.0,
     metavar="TIME",
-    help="With -watch: time between two polls. Default: 30s.",
+    help="With -watch: polling interval. Default: 30s.",
 )
 @option(
     "-with-policies",
@@ -110,7 +116,7 @@ def apply(
 ) -> int:
     """Make the cluster match a folder of jobs, Compose files, namespaces, node pools, policies, quotas and volumes.
 
-    It shows one plan, asks, applies it in the order of dependencies, and waits until all jobs are healthy. If any file
+    Shows a plan and, once confirmed, applies it in dependency order and waits until all jobs are healthy. If any file
     has an error, nothing is applied. `encamp help apply` explains the names of the files.
 
     Exits 0 when all is as declared, 1 on an error or a failed job, and 2 when jobs are not healthy in time.
@@ -182,7 +188,9 @@ def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> str:
         if not shown and run.is_recorded:
             return ""
         if shown and not sys.stdin.isatty():
-            raise InvalidInput("nothing was applied, because there is no terminal to ask; add -yes")
+            raise InvalidInput(
+                "nothing was applied, because there is no terminal to ask for confirmation; add -yes"
+            )
         if shown:
             click.confirm("Apply this plan?", default=False, abort=True)
     # before the lock, because a build may take long

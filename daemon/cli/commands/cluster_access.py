@@ -35,8 +35,8 @@ from daemon.rpc.address import parse_address
         "token -list"
     ),
 )
-@option("-role", type=click.Choice(["node", "server"]), help="What the machine becomes. Default: node.")
-@option("-pool", metavar="POOL", help="The only node pool that it can join. Default: default.")
+@option("-role", type=click.Choice(["node", "server"]), help="Role of the new machine. Default: node.")
+@option("-pool", metavar="POOL", help="The only node pool that the machine can join. Default: default.")
 @option("-ttl", "ttl_s", type=DURATION, help="How long the token is valid. Default: 1h.")
 @option(
     "-uses",
@@ -47,7 +47,7 @@ from daemon.rpc.address import parse_address
 @option(
     "-ingress",
     is_flag=True,
-    help="Its machines become ingress nodes, and get the private keys of all routes.",
+    help="Machines that join become ingress nodes, and get the private keys of all routes.",
 )
 @option("-list", "lists", is_flag=True, help="List the tokens instead.")
 @option("-revoke", metavar="ID|TOKEN", help="Revoke a token instead. Machines that have joined stay.")
@@ -133,7 +133,7 @@ def _ns(seconds: float) -> int:
 @option("-role", "roles", multiple=True, metavar="NAME", help="An ACL role of the user. Can be repeated.")
 @option("-login", is_flag=True, help="Create no token: the user gets one with `encamp login -save`.")
 @option("-management", is_flag=True, help="Give the user all rights.")
-@option("-ttl", "ttl_s", type=DURATION, help="Let the user's token expire after this time. Default: never.")
+@option("-ttl", "ttl_s", type=DURATION, help="Lifetime of the user's token. Default: unlimited.")
 @option(
     "-url",
     "urls",
@@ -179,7 +179,7 @@ def invite(
         is_hidden = is_loopback(urlsplit(own).hostname or "") and not is_loopback(agent.config["bind_addr"])
         if not (agent.server and own.startswith("https://")) or is_hidden:
             raise InvalidInput(
-                "this agent is no server with HTTPS for other machines: give the servers `tls { auto = true }`, "
+                "this agent is not a server with HTTPS for other machines: give the servers `tls { auto = true }`, "
                 "http.address and http.networks, or name a proxy with -url"
             )
         urls = siblings(own, session.call(STATUS_LEADER).peers)

@@ -49,7 +49,7 @@ def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
         option("-server-only", is_flag=True, help="Run no tasks on this server, which then needs no privileges."),
         option("-dc", "datacenter", default="", metavar="NAME", help="The datacenter. Default: the leader's, or dc1."),
         option("-name", default="", metavar="NAME", help="The name of this machine. Default: its host name."),
-        option("-advertise", default="", metavar="IP", help="The address or interface at which others reach it."),
+        option("-advertise", default="", metavar="IP", help="The address or interface to advertise to other machines."),
     ):  # fmt: skip
         function = each(function)
     return function

@@ -47,7 +47,7 @@ def status(session: Session, service: str, as_json: bool) -> None:
 
 
 @command("rotate", example="encamp connect rotate")
-@option("-revoke", is_flag=True, help="Stop trusting the earlier roots at once, because a key has leaked.")
+@option("-revoke", is_flag=True, help="Stop trusting the earlier roots immediately, after a key leak.")
 @with_session
 def rotate(session: Session, revoke: bool) -> None:
     """Replace the root certificate of the service mesh.

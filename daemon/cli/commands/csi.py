@@ -50,7 +50,7 @@ def plugin_status(session: Session, plugin: str, verbose: bool, as_json: bool) -
 
 @command("deregister", example="encamp volume deregister data")
 @click.argument("volume", shell_complete=complete.volumes)
-@option("-force", is_flag=True, help="Deregister it even if it has not been unmounted and detached yet.")
+@option("-force", is_flag=True, help="Deregister the volume even if it is still mounted or attached.")
 @with_session
 def deregister(session: Session, volume: str, force: bool) -> None:
     """Remove a CSI volume from the cluster, and leave its data in the storage."""
@@ -67,7 +67,7 @@ def deregister(session: Session, volume: str, force: bool) -> None:
 def detach(session: Session, volume: str, node: str) -> None:
     """Release a CSI volume without waiting until NODE has unmounted it.
 
-    Make sure first that the node is off, or that its tasks have ended: otherwise two nodes may write to the volume.
+    Make sure first that the node is off, or that its tasks have stopped: otherwise two nodes may write to the volume.
     """
     session.call(api.CSI_DETACH, id=volume, node=node)
     _wait(

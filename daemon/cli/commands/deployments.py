@@ -190,5 +190,5 @@ def pause(session: Session, deployment: str, as_json: bool) -> None:
 @json_option
 @with_session
 def resume(session: Session, deployment: str, as_json: bool) -> None:
-    """Continue a paused deployment; its deadline starts again."""
+    """Resume a paused deployment; its progress deadline restarts."""
     _steered(session, deployment, as_json, DEPLOYMENT_PAUSE, "was resumed", pause=False)

@@ -19,7 +19,7 @@ from daemon.rpc.keys import KEY_BYTES
 STEP_S = 60.0
 
 _key_argument = click.argument("key", metavar="KEY|-")
-_wan_option = wan_option("The keys of the gossip between regions.")
+_wan_option = wan_option("Use the keyring of the WAN gossip pool.")
 
 
 @command("generate", example="encamp operator gossip keyring generate")

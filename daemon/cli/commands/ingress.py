@@ -169,7 +169,7 @@ def acme(
     "-tls",
     default=ACME,
     metavar="acme|cluster|VARIABLE",
-    help="The source of its certificate. Default: acme.",
+    help="The source of the route's certificate. Default: acme.",
 )
 @option(
     "-allow", multiple=True, metavar="NETWORK", help="Serve only clients in this network. Can be repeated."

@@ -120,7 +120,7 @@ def install(
         raise click.UsageError("specify -role server, -role node or -role both", ctx=ctx)
     if resolved and role == "server":
         raise click.UsageError(
-            "-resolved needs -role node or -role both: only nodes answer .consul names", ctx=ctx
+            "-resolved needs -role node or -role both: only nodes resolve .consul names", ctx=ctx
         )
     program = _program()
     found = plan(role, program, resolved=resolved)

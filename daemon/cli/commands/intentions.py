@@ -85,7 +85,7 @@ def list_(session: Session, as_json: bool) -> None:
 @_destination
 @with_session
 def check(session: Session, source: str, destination: str) -> None:
-    """Say whether SOURCE may connect to DESTINATION, and why. Exits with 2 if it may not."""
+    """Check whether SOURCE may connect to DESTINATION, and why. Exits with 2 if it may not."""
     answer = session.call(api.INTENTION_CHECK, **_pair(session, source, destination))
     session.console.line(view.verdict(answer))
     if not answer.allowed:

@@ -43,7 +43,7 @@ TURN_S = 10.0
     "-priority",
     type=click.IntRange(1, 100),
     default=None,
-    help="Priority of the new job. Default: that of the parameterized job.",
+    help="Priority of the new job. Default: the parameterized job's priority.",
 )
 @option("-detach", is_flag=True, help="Do not follow the new job.")
 @option("-wait", is_flag=True, help="Wait until the new job is complete. Exits 2 if it fails.")
@@ -53,7 +53,7 @@ TURN_S = 10.0
     type=DURATION,
     default=FOLLOW_S,
     metavar="TIME",
-    help="Longest time to follow the new job. Default: 24h.",
+    help="Maximum time to follow the new job. Default: 24h.",
 )
 @verbose_option
 @json_option

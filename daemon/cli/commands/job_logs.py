@@ -42,16 +42,16 @@ _COLORS = ("cyan", "green", "magenta", "blue")
 @option("-grep", default="", metavar="REGEX", help="Print only lines that match this regular expression.")
 @option("-group", default="", help="Print only output of this group.")
 @option("-task", default="", help="Print only output of this task.")
-@option("-all", "everything", is_flag=True, help="Include allocations that have ended.")
+@option("-all", "everything", is_flag=True, help="Include terminated allocations.")
 @timestamps_option
 @since_option
 @with_session
 def logs(session: Session, /, job: str, **wishes: Any) -> None:
-    """Show the output of all tasks of a job in the order of time; each line begins with its allocation and task.
+    """Show the output of all tasks of a job in chronological order; each line begins with its allocation and task.
 
-    Without -f, it shows the existing output and ends. Ended allocations are shown only with -all, or when none is
+    Without -f, it shows the existing output and exits. Terminated allocations are shown only with -all, or when none is
     running. If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
-    the node of such a task, and continues where its output was interrupted.
+    the node of such a task, and resumes where its output was interrupted.
     """
     stub = resolve.job(session, job)
     _Logs(session, stub.id, stub.namespace, **wishes).run()
@@ -123,7 +123,7 @@ class _Logs:
         """Print until the job has ended."""
         if len(started) > STREAMS_MAX:
             self._session.console.warn(
-                f"{len(started):,} logs are read in turns of {STREAMS_MAX}, so lines may come late and out of order; "
+                f"{len(started):,} logs are read in batches of {STREAMS_MAX}, so lines may come late and out of order; "
                 "-group, -task and -stdout select fewer"
             )
         try:
@@ -220,7 +220,7 @@ class _Logs:
         if (node := self._alive[id_]) not in self._unreachable:
             self._unreachable.add(node)
             self._session.console.warn(
-                f"node {node} cannot be reached, and its logs continue when it answers: {error}"
+                f"node {node} cannot be reached, and its logs will resume when it reconnects: {error}"
             )
 
     def _failed(self, output: Output, error: EncampError) -> None:

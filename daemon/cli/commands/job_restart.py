@@ -35,7 +35,7 @@ ACT_S = 60.0
     "-batch-size",
     default="1",
     metavar="N|N%",
-    help="Number or share of allocations to restart at a time. Default: 1.",
+    help="Number or percentage of allocations to restart at a time. Default: 1.",
 )
 @option(
     "-batch-wait",
@@ -69,7 +69,10 @@ ACT_S = 60.0
     help="After a failed batch: stop (fail, the default), or continue and exit 1 at the end.",
 )
 @option(
-    "-yes", is_flag=True, expose_value=False, help="Accepted for Nomad's scripts; this command never asks."
+    "-yes",
+    is_flag=True,
+    expose_value=False,
+    help="Accepted for Nomad compatibility: this command never prompts.",
 )
 @verbose_option
 @with_session
@@ -122,7 +125,9 @@ def restart(
         if number < len(work) and batch_wait_s:
             time.sleep(batch_wait_s)
     if failed:
-        follower.say([Line(f"{failed} of {len(work)} batches failed", info=True)])
+        follower.say(
+            [Line(f"{failed} of {len(work)} {'batch' if len(work) == 1 else 'batches'} failed", info=True)]
+        )
         return 1
     follower.say([Line(f'Job "{stub.id}": {many(len(running), "allocation")} restarted', info=True)])
     return 0

@@ -58,7 +58,7 @@ FOLLOW_S = 24 * 3600.0
     type=DURATION,
     default=FOLLOW_S,
     metavar="TIME",
-    help="Longest time to follow the job, for example 5m. Default: 24h.",
+    help="Maximum time to follow the job, for example 5m. Default: 24h.",
 )
 @eval_priority_option
 @option("-preserve-counts", is_flag=True, help="Keep the current counts of the groups.")

@@ -19,7 +19,7 @@ from daemon.model.errors import NotFound
 @command("status", example="encamp job status\nencamp job status -evals web")
 @click.argument("job", required=False, shell_complete=complete.jobs)
 @option("-evals", "with_evals", is_flag=True, help="Also show the job's evaluations.")
-@option("-all-allocs", is_flag=True, help="Also show ended allocations of earlier versions.")
+@option("-all-allocs", is_flag=True, help="Also show terminated allocations of earlier versions.")
 @short_option
 @filter_option
 @verbose_option

@@ -20,10 +20,10 @@ from daemon.cli.with_session import with_session
 @json_option
 @with_session
 def why(session: Session, job: str, as_json: bool) -> None:
-    """Explain in plain words why a job, or a part of it, is not running.
+    """Explain why a job, or a part of it, is not running.
 
-    For each group: how many nodes each constraint or resource excluded, which node came nearest, and which single
-    change would allow the placement. Exits 0 in any case; with -json, the field "Ok" is true if the whole job runs.
+    For each group: how many nodes each constraint or resource excluded, which node came closest, and which single
+    change would allow the placement. Always exits 0; with -json, the field "Ok" is true if the whole job runs.
     """
     stub = resolve.job(session, job)
     answer = session.call(JOB_WHY, id=stub.id, namespace=stub.namespace)

@@ -63,7 +63,7 @@ _name_argument = resources.name_argument(NAMESPACES)
 @option(
     "-quota",
     metavar="NAME",
-    help="The quota that limits it; `-quota=` removes it.",
+    help="The quota of the namespace; `-quota=` removes it.",
     shell_complete=complete.names(QUOTAS),
 )
 @spec_file.json_input_option
@@ -91,7 +91,7 @@ def apply(session: Session, source: str, description: str | None, quota: str | N
 
 
 list_ = resources.list_command(
-    NAMESPACES, partial(view.listed, noun="namespaces"), "List the namespaces in which you have some right."
+    NAMESPACES, partial(view.listed, noun="namespaces"), "List the namespaces that you have access to."
 )
 
 
@@ -112,7 +112,7 @@ def status(session: Session, name: str, as_json: bool) -> None:
 
 @command("inspect", example="encamp namespace inspect web")
 @_name_argument
-@option("-json", is_flag=True, expose_value=False, help="Print JSON, as without this option.")
+@option("-json", is_flag=True, expose_value=False, help="Print JSON. This is the default.")
 @with_session
 def inspect(session: Session, name: str) -> None:
     """Print a namespace as JSON, which `namespace apply` can read."""
@@ -121,7 +121,7 @@ def inspect(session: Session, name: str) -> None:
 
 delete = resources.delete_command(
     NAMESPACES,
-    "Delete a namespace with its ended jobs. It must have no other jobs, and no variables or volumes.",
+    "Delete a namespace with its dead jobs. It must have no other jobs, and no variables or volumes.",
     example="web",
 )
 
@@ -131,7 +131,7 @@ delete = resources.delete_command(
 @spec_file.out_option
 @spec_file.quiet_option
 def init(file: str, out: str, quiet: bool) -> None:
-    """Write an example of a namespace to a file, namespace.hcl by default."""
+    """Write an example namespace specification, namespace.hcl by default."""
     spec_file.write_example(
         file or f"namespace.{out}", _HCL if out == "hcl" else _JSON, "namespace", quiet=quiet
     )

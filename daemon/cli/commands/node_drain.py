@@ -44,7 +44,7 @@ DEADLINE_S = 3600.0
 @option(
     "-no-deadline",
     is_flag=True,
-    help="Wait without a time limit until all allocations have migrated or ended.",
+    help="Wait without a time limit until all allocations have migrated or terminated.",
 )
 @option("-ignore-system", is_flag=True, help="Do not stop system jobs.")
 @option(
@@ -84,7 +84,7 @@ def drain(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    """Migrate all allocations off a node, at the pace that the jobs' migrate blocks allow, and follow the drain to its
+    """Migrate all allocations off a node, at the rate that the jobs' migrate blocks allow, and follow the drain to its
     end.
 
     Services move step by step. Batch jobs may finish until the deadline. System jobs stop last. Afterwards, the node

@@ -9,6 +9,7 @@ from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
+from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
@@ -61,7 +62,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     while (found := _get(session, node_id)).allocations or found.node.drain_strategy is not None:
         if time.monotonic() > until_s:
             session.console.warn(
-                f"The drain has not ended in time; {found.allocations} allocations still run"
+                f"The drain has not finished in time: {many(found.allocations, 'allocation')} still running"
             )
             return 1
         time.sleep(LOOK_S)

@@ -86,7 +86,7 @@ def info(session: Session, name: str, as_json: bool) -> None:
 @json_option
 @with_session
 def jobs(session: Session, name: str, as_json: bool) -> None:
-    """List the jobs that ask for a node pool."""
+    """List the jobs that use a node pool."""
     from daemon.cli.views.jobs import job_list
 
     rows = [
@@ -114,7 +114,7 @@ def nodes(session: Session, name: str, verbose: bool, as_json: bool) -> None:
 
 
 delete = resources.delete_command(
-    api.NODE_POOLS, "Delete a node pool that has no nodes, and that no job asks for.", example="gpu"
+    api.NODE_POOLS, "Delete a node pool that has no nodes, and that no job uses.", example="gpu"
 )
 
 
@@ -123,7 +123,7 @@ delete = resources.delete_command(
 @spec_file.out_option
 @spec_file.quiet_option
 def init(file: str, out: str, quiet: bool) -> None:
-    """Write an example of a node pool to a file, pool.nomad.hcl by default."""
+    """Write an example node pool specification, pool.nomad.hcl by default."""
     spec_file.write_example(
         file or f"pool.nomad.{out}", _HCL if out == "hcl" else _JSON, "node pool", quiet=quiet
     )

@@ -85,7 +85,7 @@ def show(
         shown = [each for each in allocs if each.job_version == answer.job.version or not each.terminal]
     rows = view.alloc_table(shown, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
     if hidden := len(allocs) - len(shown):
-        rows = [*rows, f"{many(hidden, 'ended allocation')} of older versions: -all-allocs"]
+        rows = [*rows, f"{many(hidden, 'terminated allocation')} of older versions: -all-allocs"]
     console.section("Allocations", rows or ["No allocations placed"])
 
 

@@ -31,7 +31,7 @@ SILENCE_S = 330
 )
 @option("-H", "headers", multiple=True, metavar="'NAME: VALUE'", help="A header. Can be repeated.")
 def api(path: str, method: str, headers: tuple[str, ...]) -> None:
-    """Send a request to the HTTP API with your token, region and namespace, and print the answer.
+    """Send a request to the HTTP API with your token, region and namespace, and print the response.
 
     Unless the address is an http:// or https:// one, the agent says where its API is. The exit code is 1 for an error.
     """

@@ -39,10 +39,10 @@ from daemon.model.errors import EncampError
 )
 @with_session
 def debug(session: Session, duration_s: float, output: Path | None) -> None:
-    """Collect logs, metrics, stacks, the state of the consensus and the configuration of an agent in one file.
+    """Collect logs, metrics, stacks, the Raft state and the configuration of an agent in one file.
 
-    Secrets of the configuration are left out. Keys, job files and the data of tasks are not collected. Run the command
-    on each machine that matters, and read the file before you pass it on.
+    Secrets in the configuration are omitted. Keys, job files and the data of tasks are not collected. Run the command
+    on each machine that matters, and read the file before you share it.
     """
     path = output or Path(time.strftime("encamp-debug-%Y%m%d-%H%M%S.tar.gz"))
     failed = []

@@ -59,7 +59,7 @@ def _purpose(key: EnrolledKey) -> str:
 @json_option
 @with_session
 def revoke(session: Session, key: str, as_json: bool) -> None:
-    """Revoke a key, and close its connections at once. KEY is its first digits; NODE is the full id of its node.
+    """Revoke a key, and close its connections immediately. KEY is its first digits; NODE is the full id of its node.
 
     A revoked key never becomes valid again. The node can enroll with a new key: remove agent.key from its data_dir.
     Anybody who has read the node's join key can also enroll. Therefore rotate the cluster key, too, after a break-in on

@@ -44,7 +44,7 @@ encamp operator rebalance -auto -max-moves 20"""
 @json_option
 @with_session
 def rebalance(session: Session, /, max_moves: int | None, verbose: bool, as_json: bool, **flags: bool) -> int:
-    """Show a plan of moves, ask, and move the allocations within the limits of their `migrate` blocks.
+    """Plan moves, ask for confirmation, and move the allocations within the limits of their `migrate` blocks.
 
     Batch work and allocations with local data never move. Without options, it shows the current or last rebalance.
 
@@ -69,7 +69,9 @@ def rebalance(session: Session, /, max_moves: int | None, verbose: bool, as_json
             return 0
         if not flags["yes"]:
             if not sys.stdin.isatty():
-                raise InvalidInput("nothing was moved: there is no terminal to ask on; add -yes, or -dry-run")
+                raise InvalidInput(
+                    "nothing was moved: there is no terminal to ask for confirmation; add -yes, or -dry-run"
+                )
             click.confirm("Move these allocations?", abort=True, err=True)
         session.call(
             api.REBALANCE_START,

@@ -96,7 +96,7 @@ def get_config(session: Session, as_json: bool) -> None:
     "-quarantine-half-life",
     "half_life_ns",
     type=DURATION,
-    help="Time after which a failure has half of its weight.",
+    help="Half-life of a failure's weight.",
 )
 @option(
     "-mass-loss-share",

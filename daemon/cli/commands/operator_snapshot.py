@@ -60,7 +60,7 @@ def _frames(stream: StreamPort) -> Iterator[bytes]:
 @json_option
 @click.pass_context
 def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
-    """Check a saved state, and show its contents. Needs no agent."""
+    """Verify a snapshot, and show its contents. Needs no agent."""
     from daemon.cli.console import Console
     from daemon.cli.framework import settings_of
 
@@ -87,7 +87,7 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
 def fetch(ctx: click.Context, repository: str, file: Path, key_path: Path, snapshot: str) -> None:
     """Download the state that the servers have stored in the backup target at REPOSITORY. Needs restic, but no agent.
 
-    restic reads the storage's credentials from the environment. For another region than `global`, use -region.
+    restic reads the storage's credentials from the environment. For a region other than `global`, use -region.
     """
     import asyncio
     import os
@@ -165,10 +165,10 @@ def _facts(file: Path, contents: Contents) -> dict[str, Any]:
 @json_option
 @with_session
 def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
-    """Replace the whole state of the cluster with a saved one.
+    """Replace the whole state of the cluster with a snapshot.
 
-    Everything that was submitted after the save is lost, and its tasks end. Tasks that are in the saved state continue.
-    A file that is damaged, or from a newer version of encamp, changes nothing.
+    Everything that was submitted after the save is lost, and its tasks are stopped. Tasks that are in the snapshot
+    keep running. A file that is damaged, or from a newer version of encamp, changes nothing.
     """
     header = _checked(file).header
     if not yes:

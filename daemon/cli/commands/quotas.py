@@ -46,7 +46,7 @@ _name_argument = resources.name_argument(QUOTAS)
 @click.argument("file", default="")
 @option("-json", "as_json", is_flag=True, help="Write the JSON of the HTTP API instead of HCL.")
 def init(file: str, as_json: bool) -> None:
-    """Write an example of a quota to a file, spec.hcl by default."""
+    """Write an example quota specification, spec.hcl by default."""
     from daemon.jobspec.quota_file import read_quota
 
     path = Path(file or ("spec.json" if as_json else "spec.hcl"))
@@ -57,7 +57,7 @@ def init(file: str, as_json: bool) -> None:
 @command("apply", example="encamp quota apply spec.hcl\nencamp quota apply - < spec.json")
 @click.argument("file")
 @option(
-    "-json", is_flag=True, expose_value=False, help="The file is JSON, which is also detected without this."
+    "-json", is_flag=True, expose_value=False, help="The file is JSON, which is also detected automatically."
 )
 @with_session
 def apply(session: Session, file: str) -> None:

@@ -29,10 +29,10 @@ def list_(session: Session, as_json: bool) -> None:
 @command("accept-authority", example="encamp region accept-authority -region west")
 @with_session
 def accept_authority(session: Session) -> None:
-    """Let a region copy from an authoritative region that was founded again without its backup.
+    """Let a region replicate from an authoritative region that was re-created without its backup.
 
     This deletes the region's namespaces, node pools, quotas, ACL objects and global tokens that the new cluster does
     not have. It is not needed after a restore.
     """
     session.call(REGION_ACCEPT)
-    session.console.line("This region now copies from the authoritative region's present cluster")
+    session.console.line("This region now replicates from the authoritative region's current cluster")

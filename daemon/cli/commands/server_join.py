@@ -8,7 +8,7 @@ from daemon.api.gossip import SERVER_FORCE_LEAVE, SERVER_JOIN
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, wan_option
 from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Unavailable
 
@@ -35,7 +35,7 @@ def join(session: Session, addresses: tuple[str, ...], wan: bool, as_json: bool)
     if not answer.joined:
         raise Unavailable(f"no server was joined; {'; '.join(failures)}")
     if not as_json:
-        session.console.line(f"Joined {len(answer.joined)} servers successfully")
+        session.console.line(f"Joined {many(len(answer.joined), 'server')} successfully")
         session.console.lines(f"Not joined: {failure}" for failure in failures)
 
 

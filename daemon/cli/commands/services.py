@@ -56,7 +56,7 @@ def info(session: Session, service: str, verbose: bool, as_json: bool) -> None:
 def delete(session: Session, service: str, instance: str) -> None:
     """Deregister a stale service instance.
 
-    Nodes and servers deregister instances automatically when an allocation ends. INSTANCE is the id that `encamp
+    Nodes and servers deregister instances automatically when an allocation terminates. INSTANCE is the id that `encamp
     service info -verbose SERVICE` shows.
     """
     session.call(SERVICE_DELETE, name=service, id=instance, namespace=session.namespace)

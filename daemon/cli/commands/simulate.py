@@ -87,7 +87,7 @@ def simulate(
     """Show what would be placed where, what would not fit and why, and what happens when machines are lost.
 
     Nothing is submitted: the real scheduler runs in this command, on the machines of a fleet file or on a copy of the
-    live cluster. The same input and seed give the same answer.
+    live cluster. The same input and seed give the same result.
 
     Exits 0 when every allocation has a node (also after the loss), 1 when one has none, 255 on an error.
     """

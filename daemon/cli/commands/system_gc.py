@@ -13,7 +13,7 @@ GC_S = 60.0
 @command("gc", example="encamp system gc")
 @with_session
 def gc(session: Session) -> None:
-    """Run garbage collection now: delete ended jobs, evaluations and allocations, and nodes that are down.
+    """Run garbage collection now: delete terminated jobs, evaluations and allocations, and nodes that are down.
 
     If such a node returns, it stops the tasks that it still runs.
     """

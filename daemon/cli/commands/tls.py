@@ -22,7 +22,7 @@ _domain = option("-domain", default="nomad", metavar="NAME", help="Domain of the
 
 @command("create", example="encamp tls ca create")
 @_domain
-@option("-days", type=_DAYS, default=1825, metavar="N", help="Days for which it is valid (default: 1825).")
+@option("-days", type=_DAYS, default=1825, metavar="N", help="Validity period in days (default: 1825).")
 @option(
     "-name-constraint", "is_constrained", is_flag=True, help="Certify only names in -domain, and localhost."
 )
@@ -34,13 +34,13 @@ _domain = option("-domain", default="nomad", metavar="NAME", help="Domain of the
     help="With -name-constraint: another domain.",
 )
 @option("-common-name", default="encamp agent CA", metavar="TEXT", help="Name of the CA.")
-@option("-country", metavar="CODE", help="Country in its subject, in two letters.")
-@option("-province", metavar="TEXT", help="Province in its subject.")
-@option("-locality", metavar="TEXT", help="City in its subject.")
-@option("-street-address", metavar="TEXT", help="Street in its subject.")
-@option("-postal-code", metavar="TEXT", help="Postal code in its subject.")
-@option("-organization", metavar="TEXT", help="Organization in its subject.")
-@option("-organizational-unit", metavar="TEXT", help="Unit in its subject.")
+@option("-country", metavar="CODE", help="Country in the CA's subject, in two letters.")
+@option("-province", metavar="TEXT", help="Province in the CA's subject.")
+@option("-locality", metavar="TEXT", help="City in the CA's subject.")
+@option("-street-address", metavar="TEXT", help="Street in the CA's subject.")
+@option("-postal-code", metavar="TEXT", help="Postal code in the CA's subject.")
+@option("-organization", metavar="TEXT", help="Organization in the CA's subject.")
+@option("-organizational-unit", metavar="TEXT", help="Unit in the CA's subject.")
 def create_ca(domain: str, days: int, is_constrained: bool, domains: tuple[str, ...], **subject: str) -> None:
     """Create a certificate authority.
 
@@ -69,7 +69,7 @@ def create_ca(domain: str, days: int, is_constrained: bool, domains: tuple[str, 
 @option("-client", is_flag=True, help="For a node.")
 @option("-cli", is_flag=True, help="For a person or a program that calls the API.")
 @_domain
-@option("-days", type=_DAYS, default=365, metavar="N", help="Days for which it is valid (default: 365).")
+@option("-days", type=_DAYS, default=365, metavar="N", help="Validity period in days (default: 365).")
 @option("-additional-dnsname", "names", multiple=True, metavar="NAME", help="A host name besides localhost.")
 @option(
     "-additional-ipaddress", "addresses", multiple=True, metavar="IP", help="An address besides 127.0.0.1."

@@ -25,11 +25,11 @@ from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavai
     "-authenticate",
     "_authenticate",
     is_flag=True,
-    help="Accepted for Nomad's sake: the token is always used.",
+    help="Accepted for Nomad compatibility: the token is always used.",
 )
 @with_session
 def ui(session: Session, name: str, show_url: bool, _authenticate: bool) -> None:
-    """Open the web page in a browser: the overview, or the job, allocation or node NAME.
+    """Open the web UI in a browser: the overview, or the job, allocation or node NAME.
 
     With an ACL token, the URL has a one-time token that signs you in. It works once, within ten minutes.
     """
@@ -49,7 +49,7 @@ def _of_agent(session: Session) -> str:
     url = session.call(AGENT_HEALTH).http_url
     if not url:
         raise Unavailable(
-            "the agent serves no web page: it is too old, has `enabled = false` in its `ui` or `http` block, or "
+            "the agent serves no web UI: it is too old, has `enabled = false` in its `ui` or `http` block, or "
             "could not open ports.http; its log says which"
         )
     return reachable(url, session.address)
@@ -65,7 +65,7 @@ def _view(session: Session, name: str) -> str:
     with suppress(NotFound, PermissionDenied):
         return f"clients/{resolve.node(session, name).id}"
     raise NotFound(
-        f"{name!r} is no job, allocation or node that you may read; `encamp ui` opens the overview"
+        f"{name!r} is not a job, allocation or node that you may read; `encamp ui` opens the overview"
     )
 
 

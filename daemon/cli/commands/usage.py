@@ -79,7 +79,7 @@ def node_usage(
 ) -> None:
     """Chart the CPU and memory usage of a machine, for up to 30 days.
 
-    NODE is an id, a unique prefix of one, or a name. The default is the node of the agent that is asked.
+    NODE is an id, a unique prefix of one, or a name. The default is the node of the connected agent.
     """
     node_id = resolve.node(session, node).id if node else session.own_node_id()
     if not node_id:
@@ -96,9 +96,9 @@ def node_usage(
 @json_option
 @with_session
 def recommend(session: Session, job: str | None, since: int | None, as_json: bool) -> None:
-    """Propose `cpu` and `memory` for each task of a job, from its usage history.
+    """Recommend `cpu` and `memory` for each task of a job, from its usage history.
 
-    It changes nothing, and never proposes less memory than a task has needed. Without JOB, it lists the largest
+    It changes nothing, and never recommends less memory than a task has needed. Without JOB, it lists the largest
     savings among all jobs.
     """
     ask = partial(session.call, JOB_RECOMMEND, **_period(since))

@@ -43,7 +43,7 @@ _check_index = option(
     "jobs",
     multiple=True,
     metavar="JOB",
-    help='A job that may read it, besides those in its path. Default: the same as before; "": none.',
+    help='A job that may read the variable, besides those in its path. Default: the same as before; "": none.',
 )
 @option(
     "-in",
@@ -202,7 +202,7 @@ _JSON = """\
 @option("-quiet", is_flag=True, help="Print nothing.")
 @click.pass_context
 def init(ctx: click.Context, /, file: str, out: str, quiet: bool) -> None:
-    """Write an example of a variable to a file, spec.nv.hcl by default."""
+    """Write an example variable specification, spec.nv.hcl by default."""
     path = Path(file or f"spec.nv.{out}")
     try:
         with path.open("x") as opened:

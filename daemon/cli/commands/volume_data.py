@@ -99,7 +99,7 @@ def restore(session: Session, volume: str, snapshot: str, node: str, force: bool
 @_volume_argument
 @with_session
 def cancel(session: Session, volume: str) -> None:
-    """End a move, restore or backup that is in progress. The jobs continue with the data that they had."""
+    """Cancel a move, restore or backup that is in progress. The jobs continue with the data that they had."""
     session.call(api.VOLUME_CANCEL, id=volume)
     session.console.line(f'Cancelled the operation of volume "{volume}".')
 

@@ -91,7 +91,7 @@ class DeploymentWatch(Struct):
 
     def _promotable(self, deployment: Deployment) -> Verdict:
         count = sum(group.desired_canaries for group in deployment.task_groups.values())
-        verb = "canary is healthy and waits" if count == 1 else "canaries are healthy and wait"
+        verb = "canary is healthy and waiting" if count == 1 else "canaries are healthy and waiting"
         return Verdict(
             Outcome.PROMOTABLE,
             f'Job "{self.job_id}": {count} {verb} for promotion',

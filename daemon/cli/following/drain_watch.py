@@ -115,7 +115,7 @@ class DrainWatch:
             elif words:
                 lines.append(Line(f'Alloc "{short(alloc.id, self._verbose)}" ({alloc.name}) {words}'))
         if hidden:
-            lines.append(Line(f"... and {hidden} more allocations changed"))
+            lines.append(Line(f"... and {many(hidden, 'more allocation')} changed"))
         return lines
 
     def _change(self, before: tuple[str, bool, str] | None, now: tuple[str, bool, str]) -> str:
@@ -148,7 +148,7 @@ class DrainWatch:
             text += f", {stopping} stopping"
         if waiting:
             jobs = ", ".join(f"{count} of {job}" for job, count in waiting.most_common(5))
-            more = f" and {len(waiting) - 5} more jobs" if len(waiting) > 5 else ""
+            more = f" and {many(len(waiting) - 5, 'more job')}" if len(waiting) > 5 else ""
             text += f"; not moved yet: {jobs}{more}"
         assert node.drain_strategy is not None
         lines = [Line(f"{text}; {deadline_words(node.drain_strategy, now_ns)}")]

@@ -129,7 +129,9 @@ class Follower:
                 return Verdict(Outcome.BLOCKED, f"{count} could not be placed completely")
             if each.status != "complete":
                 about = f": {each.status_description}" if each.status_description else ""
-                return Verdict(Outcome.FAILED, f'Evaluation "{short(each.id)}" ended as {each.status}{about}')
+                return Verdict(
+                    Outcome.FAILED, f'Evaluation "{short(each.id)}" finished with status {each.status}{about}'
+                )
             if not each.next_eval:
                 return Verdict(Outcome.PLACED, f'Evaluation "{short(each.id)}" is complete')
             eval_id = each.next_eval

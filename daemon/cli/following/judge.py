@@ -296,7 +296,7 @@ def judge_complete(job: Job, status: str, version: int, allocs: Sequence[Allocat
         return Verdict(Outcome.COMPLETE, f'Job "{job.id}" is complete')
     if not newest:
         return Verdict(
-            Outcome.FAILED, f'Job "{job.id}" has ended, and no allocation of version {version} has run'
+            Outcome.FAILED, f'Job "{job.id}" has finished, and no allocation of version {version} has run'
         )
     words = [*(line for each in bad[:3] for line in last_words(each)), _logs(job.id)]
     shown = ", ".join(f'"{each.id[:8]}" ({each.client_status})' for each in bad[:5])

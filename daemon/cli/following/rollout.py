@@ -41,7 +41,7 @@ def parts(session: Session, namespace: str, job_id: str, regions: Sequence[str])
             continue
         row = answer.rollout
         if row is None:
-            found.append(Part(region, description="it has not got the job"))
+            found.append(Part(region, description="it has not received the job"))
         else:
             found.append(Part(region, row.phase.value, row.description, answer.deployment_id, row.id))
     return found

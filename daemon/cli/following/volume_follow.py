@@ -115,7 +115,7 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
                 meter.show(amount(found))
                 found = _changed(session, volume.id, found.index)
         except KeyboardInterrupt:
-            session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` ends it.")
+            session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` stops it.")
             raise
     if operation is None or operation.id != first.id:
         raise Conflict(

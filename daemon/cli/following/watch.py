@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.api.allocs import EvalResponse
-from daemon.cli.text import clean, short
+from daemon.cli.text import clean, many, short
 from daemon.cli.views.allocs import quoted, source_lines
 from daemon.cli.views.metrics import failures
 from daemon.model.alloc import Allocation
@@ -68,7 +68,7 @@ class AllocWatch:
             else:
                 lines += map(Line, news)
         if hidden:
-            lines.append(Line(f"... and {hidden} more allocations changed"))
+            lines.append(Line(f"... and {many(hidden, 'more allocation')} changed"))
         return lines
 
     def _restarted(self, alloc: Allocation) -> list[str]:
@@ -88,7 +88,9 @@ class AllocWatch:
             how = ". ".join(
                 dict.fromkeys(clean(each.lines[0]) for each in (cause, restart) if each is not None)
             )
-            verb = "could not start" if cause is not None and cause.type in START_FAILURES else "has ended"
+            verb = (
+                "could not start" if cause is not None and cause.type in START_FAILURES else "has terminated"
+            )
             news.append(
                 f'Task "{clean(name)}" of allocation "{short(alloc.id, self._verbose)}" {verb}: {how}'
             )

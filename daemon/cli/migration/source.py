@@ -27,7 +27,7 @@ class Nomad:
         if parts.scheme not in ("http", "https") or not parts.hostname:
             raise InvalidInput(f"-from is Nomad's address, such as http://10.0.0.5:4646, and not {address!r}")
         if not (token.isascii() and token.isprintable()):
-            raise InvalidInput("-from-token has a character that no token has")
+            raise InvalidInput("-from-token contains an invalid character")
         self._address, self._prefix, self._tls = address, parts.path.rstrip("/"), tls
         self._headers = {"X-Nomad-Token": token} if token else {}
         self._region = {"region": region} if region else {}
@@ -51,10 +51,8 @@ class Nomad:
         if answer.status == 200:
             return read_json(body)
         if answer.status == 403:
-            raise PermissionDenied(
-                "Nomad does not allow to read it; give a management token with -from-token"
-            )
-        text = f"Nomad answers {answer.status} for /v1/{path}: {body[:200].decode(errors='replace').strip()}"
+            raise PermissionDenied("Nomad denied read access; give a management token with -from-token")
+        text = f"Nomad returned {answer.status} for /v1/{path}: {body[:200].decode(errors='replace').strip()}"
         raise (NotFound if answer.status in (400, 404, 501) else Unavailable)(text)
 
     def listed(self, path: str, **query: str) -> list[dict[str, Any]]:
@@ -65,6 +63,6 @@ class Nomad:
             return []
         if not (isinstance(found, list) and all(isinstance(each, dict) for each in found)):
             raise Unavailable(
-                f"the answer for /v1/{path} is no list of objects; is {self._address} a Nomad agent?"
+                f"the response for /v1/{path} is not a list of objects; is {self._address} a Nomad agent?"
             )
         return found

@@ -95,8 +95,8 @@ def usage(found: RouteUsageResponse, width: int) -> Report:
     slowest = max(each.latency_peak for each in points)
     report.append(f"{period}, in steps of {span(found.step)}")
     for name, legend, unit, style in (
-        ("Requests", f"{count:,} in all", "{:.4g}/s", "cyan"),
-        ("Errors", f"{failed:,.0f} with a status from 500 ({failed / count:.1%})", "{:.3g}/s", "red"),
+        ("Requests", f"{count:,} in total", "{:.4g}/s", "cyan"),
+        ("Errors", f"{failed:,.0f} with a 5xx status ({failed / count:.1%})", "{:.3g}/s", "red"),
         ("Latency", f"avg {latency:.1f} ms, slowest {slowest:.0f} ms", "{:.1f} ms", "magenta"),
     ):
         values = [Value(each.time, value, value) for each in points if (value := getattr(each, name.lower()))]

@@ -65,9 +65,14 @@ def node_pairs(
     if node.status_description:
         items.append(("Status Description", node.status_description))
     if node.restart is not None:
-        items.append(("Agent", "restarting; its tasks continue, and it gets no new work"))
+        items.append(("Agent", "restarting; its tasks continue, and the node accepts no new allocations"))
     if node.disk_problem:
-        items.append(("Storage", clean(f"{node.disk_problem}; its tasks continue, and it gets no new work")))
+        items.append(
+            (
+                "Storage",
+                clean(f"{node.disk_problem}; its tasks continue, and the node accepts no new allocations"),
+            )
+        )
     mark = node.quarantine
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))
@@ -91,7 +96,7 @@ def node_pairs(
 
 def _quarantine(mark: NodeQuarantine, zone: tzinfo | None) -> str:
     """Whether the quarantine is in effect, since when, and why."""
-    word = f"no ({mark.held_back}), but due since" if mark.held_back else "since"
+    word = f"no ({mark.held_back}), but suspect since" if mark.held_back else "since"
     return f"{word} {iso(mark.since_ns, zone)}: {mark.reason}"
 
 

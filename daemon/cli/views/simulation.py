@@ -84,7 +84,7 @@ def _group(group: GroupResult, verbose: bool) -> list[str]:
         lines += [part for line in group.reasons for part in _wrapped(clean(line))]
     if group.later:
         lines += ["", f"{name}: {group.later} of {many(group.wanted, 'allocation')} would be placed later,"]
-        lines += ["  when canaries are promoted, others have ended (max_running), or a delay is over"]
+        lines += ["  when canaries are promoted, others have finished (max_running), or a delay is over"]
     if verbose:
         words = group_words(group.annotation)
         lines += ["", f"{name}: {words or 'no change'}"]

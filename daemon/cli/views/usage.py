@@ -128,7 +128,7 @@ def recommendations(found: RecommendResponse) -> Report:
         *section("Notes", [clean(f"{_name(each)}: {note}") for each in found.tasks for note in each.notes]),
         *section("Changes", [line for each in changed for line in _changed_lines(each)]),
         "",
-        _effect(changed) if changed else "No change is proposed.",
+        _effect(changed) if changed else "No change is recommended.",
     ]
 
 

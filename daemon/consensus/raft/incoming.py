@@ -69,7 +69,7 @@ class Incoming:
             return
         if message.term == context.term and context.role is Role.LEADER:
             raise PeerFault(
-                f"server {message.sender} leads in term {context.term}, in which this server was elected",
+                f"server {message.sender} is the leader in term {context.term}, in which this server was elected",
                 peer=message.sender,
             )
         context.hear_leader(message.term, message.sender)

@@ -176,7 +176,7 @@ async def _pass_output(stream: Stream, socket: WebSocket) -> None:
             await send()
             continue
         if data is None:
-            raise PeerFault("the node has ended the stream before the command has ended")
+            raise PeerFault("the node closed the stream before the command exited")
         output = decode(data, ExecOutput)
         if output.stdout:
             await send(stdout={"data": output.stdout})

@@ -49,13 +49,13 @@ async def _outcome(exchange: Exchange, namespace: str, id_: str, state: str) -> 
 @route(api.CSI_PUT)
 @route(api.CSI_PUT, "PUT /v1/volume/csi/{id}")
 async def register(exchange: Exchange) -> dict[str, Any]:
-    """Register the existing CSI `Volumes`, or change them. The answer waits for their plugin."""
+    """Register the existing CSI `Volumes`, or change them. The response waits for their plugin."""
     return await _put(exchange, register=True)
 
 
 @route(api.CSI_PUT, "PUT /v1/volume/csi/{id}/create")
 async def create(exchange: Exchange) -> dict[str, Any]:
-    """Create the CSI `Volumes`, or change them. The answer waits for their plugin."""
+    """Create the CSI `Volumes`, or change them. The response waits for their plugin."""
     return await _put(exchange, register=False)
 
 
@@ -93,7 +93,7 @@ async def deregister(exchange: Exchange) -> Response:
 
 @route(api.CSI_DELETE, missing=_MISSING)
 async def delete(exchange: Exchange) -> Response:
-    """Delete a CSI volume with its data. The answer waits for its plugin."""
+    """Delete a CSI volume with its data. The response waits for its plugin."""
     await exchange.ask(api.CSI_DELETE, id=exchange.path["id"])
     with suppress(NotFound):
         left = (

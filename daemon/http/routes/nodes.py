@@ -146,5 +146,5 @@ async def apply_meta(exchange: Exchange) -> api.NodeMetaResponse:
 
 @route(api.NODE_GC, missing=_UNKNOWN)
 async def collect(exchange: Exchange) -> None:
-    """Remove the files of all ended allocations from `node_id`, or from this agent's node."""
+    """Remove the files of all terminated allocations from `node_id`, or from this agent's node."""
     await exchange.call(api.NODE_GC, exchange.request(api.NODE_GC, id=await _node_id(exchange)))

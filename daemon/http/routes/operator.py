@@ -51,7 +51,7 @@ async def rebalance_plan(exchange: Exchange) -> RebalancePlan:
 
 @route(api.SYSTEM_GC)
 async def gc(exchange: Exchange) -> Response:
-    """Delete ended jobs, evaluations and allocations, and nodes that are down."""
+    """Delete terminated jobs, evaluations and allocations, and nodes that are down."""
     await exchange.client.call(api.SYSTEM_GC, exchange.request(api.SYSTEM_GC), timeout_s=GC_S)
     return Response()
 

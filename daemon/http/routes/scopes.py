@@ -51,11 +51,11 @@ async def _delete(exchange: Exchange) -> Response:
     return Response()
 
 
-serve(api.NAMESPACE_LIST, summary="The namespaces in which the caller has some right.", answer="namespaces")
+serve(api.NAMESPACE_LIST, summary="The namespaces that the caller has access to.", answer="namespaces")
 serve(api.NAMESPACE_GET, summary="One namespace.", answer="namespace", missing=_NO_NAMESPACE)
 serve(
     api.NAMESPACE_DELETE,
-    summary="Delete a namespace with its ended jobs.",
+    summary="Delete a namespace with its dead jobs.",
     handler=_delete,
     missing="namespace not found",
 )

@@ -23,7 +23,7 @@ _NOT_IMPLEMENTED = {
     "change the agent's configuration, and send SIGHUP to the agent": "PUT agent/reload, PUT agent/servers",
     "set num_schedulers in the server's configuration; /v1/agent/self has the statistics of the workers": """
         GET agent/schedulers, PUT agent/schedulers/config""",
-    "encamp is no Go program; `encamp operator debug` collects its stacks, logs and metrics": """GET agent/host,
+    "encamp is not a Go program; `encamp operator debug` collects its stacks, logs and metrics": """GET agent/host,
         GET agent/pprof/{name}""",
 }
 

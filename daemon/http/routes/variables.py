@@ -108,7 +108,7 @@ async def delete(exchange: Exchange) -> Response:
 
 @route(api.VARIABLE_ACQUIRE)
 async def acquire(exchange: Exchange) -> Variable | Response:
-    """Lock a variable, and write its `Items` if there are any. The answer has the id of the lock."""
+    """Lock a variable, and write its `Items` if there are any. The response has the id of the lock."""
     sent = _sent(exchange)
     asked = sent.lock or VariableLock()
     lock = VariableLock(

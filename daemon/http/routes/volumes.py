@@ -68,7 +68,7 @@ async def _outcome(exchange: Exchange, namespace: str, volume_id: str) -> Dynami
 
 @route(api.VOLUME_PUT)
 async def create(exchange: Exchange) -> dict[str, Any]:
-    """Create a host volume with a plugin, or change the one with `Volume.ID`. The answer waits for its node."""
+    """Create a host volume with a plugin, or change the one with `Volume.ID`. The response waits for its node."""
     return await _put(exchange, register=False)
 
 
@@ -104,7 +104,7 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
 
 @route(api.VOLUME_DELETE, missing=_MISSING)
 async def delete(exchange: Exchange) -> dict[str, Any]:
-    """Delete a host volume with its data; with `force`, only forget it. The answer waits for its node."""
+    """Delete a host volume with its data; with `force`, only forget it. The response waits for its node."""
     answer = await exchange.ask(api.VOLUME_DELETE, id=exchange.path["id"], force=exchange.flag("force"))
     with suppress(NotFound, PermissionDenied):
         left = await _outcome(exchange, exchange.query.get("namespace", ""), exchange.path["id"])

@@ -14,7 +14,7 @@ const silence = (page, text, pattern) => action(page, text, "Alert.Silence", {
   title: "Silence alerts",
   verb: "Silence",
   body: [
-    field("Pattern", h("input", { name: "pattern", value: pattern, required: true }), "The id of an alert, or its beginning up to a slash. * matches any text."),
+    field("Pattern", h("input", { name: "pattern", value: pattern, required: true }), "The id of an alert, or a prefix up to a slash. * matches any text."),
     field("Hours", h("input", { name: "hours", type: "number", value: 1, min: 0.01, step: "any", required: true })),
     field("Comment", h("input", { name: "comment" })),
   ],

@@ -28,11 +28,11 @@ export async function allocation(page, prefix, tab = "") {
   const other = (each) => each && link(to.alloc(each), mono(short(each)));
   const actions = () => alloc.DesiredStatus === "run" && ["running", "pending"].includes(alloc.ClientStatus) && [
     action(page, "Restart", "Allocations.Restart", {
-      title: `Restart ${alloc.Name}?`, body: h("p", "Its running tasks are restarted on the same node."),
+      title: `Restart ${alloc.Name}?`, body: h("p", "The allocation's running tasks are restarted on the same node."),
       work: () => put(path`client/allocation/${id}/restart`, { namespace }).then(() => `${alloc.Name} was restarted.`),
     }),
     action(page, "Stop", "Alloc.Stop", {
-      title: `Stop ${alloc.Name}?`, body: h("p", "The scheduler replaces it, perhaps on another node."), danger: true,
+      title: `Stop ${alloc.Name}?`, body: h("p", "The scheduler replaces the allocation, possibly on another node."), danger: true,
       work: () => put(path`allocation/${id}/stop`, { namespace }).then(() => `${alloc.Name} was stopped.`),
     }),
   ];

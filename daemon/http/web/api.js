@@ -35,7 +35,7 @@ export async function request(route, query, { method = "GET", body, signal, secr
     const options = { method, headers, signal, cache: "no-store", body: body && JSON.stringify(body) };
     answer = await fetch(`/v1/${route}${search(query)}`, options);
   } catch (error) {
-    throw signal?.aborted ? error : new ApiError(0, "The agent does not answer.");
+    throw signal?.aborted ? error : new ApiError(0, "The agent does not respond.");
   }
   // some refusals have status 200, as in Nomad; they have a reason like all others
   const reason = answer.headers.get("X-Encamp-Reason");

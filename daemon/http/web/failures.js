@@ -37,7 +37,7 @@ export async function readFailures(page, namespace, id, known) {
 }
 
 export function failureCards({ Failures, OutputHidden, curves }) {
-  if (!Failures?.length) return card("Failures", empty("No failure in the last seven days."));
+  if (!Failures?.length) return card("Failures", empty("No failures in the last seven days."));
   const memory = (count) => count > 0 && bytes(count);
   return Failures.map((each) => card(`${subject(each)}: ${each.Message}`, [
     h(".padded", facts([
@@ -45,7 +45,7 @@ export function failureCards({ Failures, OutputHidden, curves }) {
       ["Allocation", link(to.alloc(each.AllocID), mono(short(each.AllocID)))], ["Node", link(to.node(each.NodeID), each.NodeName || short(each.NodeID))],
       ["Memory peak", memory(each.MemoryPeakBytes)], ["Memory limit", memory(each.MemoryLimitBytes)],
     ])),
-    each.Output ? h("pre.output", { "aria-label": "Last error output" }, each.Output) : OutputHidden && empty("The output needs read-logs."),
+    each.Output ? h("pre.output", { "aria-label": "Last error output" }, each.Output) : OutputHidden && empty("Viewing the output requires the read-logs capability."),
     curves.get(runOf(each)).chart && h(".history", curves.get(runOf(each)).chart),
   ], muted(ago(each.Last))));
 }

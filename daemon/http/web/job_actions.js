@@ -26,15 +26,15 @@ export function jobActions(page, job, why) {
   return [
     edit,
     job.Periodic && !job.ParameterizedJob && action(page, "Launch now", "Periodic.Force", {
-      title: `Launch ${job.ID} now?`, body: h("p", "It is launched even if an earlier launch still runs. Its schedule stays the same."),
+      title: `Launch ${job.ID} now?`, body: h("p", "The job is launched even if an earlier launch is still running. Its schedule stays the same."),
       work: () => change(job, "/periodic/force").then(() => `${job.ID} was launched.`),
     }, "primary"),
     job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
     job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Allocations.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
-      body: h("p", "Its allocations are restarted in place, each after the one before runs again. Closing this dialog stops that."),
+      body: h("p", "The job's allocations are restarted in place, one at a time. Closing this dialog cancels the remaining restarts."),
     }),
-    stop("Stop", false, "All its allocations are stopped. You can start the job again later."),
+    stop("Stop", false, "All of the job's allocations are stopped. You can start the job again later."),
   ];
 }
 
@@ -94,7 +94,7 @@ export function scale(page, job, group) {
     title: `Scale the group ${group.Name}`,
     body: field("Count", h("input", { type: "number", name: "count", required: true, value: group.Count, ...limits })),
     async work({ count }) {
-      await change(job, "/scale", { Count: Number(count), Target: { Group: group.Name }, Message: "scaled on the web page" });
+      await change(job, "/scale", { Count: Number(count), Target: { Group: group.Name }, Message: "scaled on the web UI" });
       return `${group.Name} was scaled to ${count}.`;
     },
   });

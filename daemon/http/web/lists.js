@@ -33,7 +33,7 @@ export const COLUMNS = {
   ],
   allocs: [
     column("ID", "id", (row) => link(to.alloc(row.id), mono(short(row.id)))), column("Name", "name"), status,
-    wide("Health", "health", (row) => (row.desired === "run" || ["failed", "lost", "complete"].includes(row.status) ? row.health : muted(`told to ${row.desired}`))),
+    wide("Health", "health", (row) => (row.desired === "run" || ["failed", "lost", "complete"].includes(row.status) ? row.health : muted(`desired: ${row.desired}`))),
     wide("Node", "node", (row) => link(to.node(row.node_id), row.node)), namespace,
     count("Restarts", "restarts"), count("Version", "version"), created,
   ],
@@ -107,7 +107,7 @@ export async function listing(page, name, scope = {}, title = "") {
       !title && name !== "nodes" && namespaceChoice(page.query("namespace"), (next) => change({ namespace: next })),
     ];
     return card(title, [
-      !title && h("header", h(".actions", tools), h("span.muted.wide", `${number(frame.Total)} in all`)),
+      !title && h("header", h(".actions", tools), h("span.muted.wide", `${number(frame.Total)} in total`)),
       frame.Problem ? empty(`Your token may not see this: ${frame.Problem}.`)
         : table(COLUMNS[name].filter((each) => !isKnown(each)), frame.rows, nothing, { sort, reverse, by }),
       footer(),

@@ -45,7 +45,7 @@ async function finishLogin() {
     const pending = JSON.parse(sessionStorage.getItem(PENDING));
     sessionStorage.removeItem(PENDING);
     history.replaceState(null, "", pending?.from ?? RETURN_PATH);
-    if (pending?.state !== said.state) throw new Error("it was not begun in this tab.");
+    if (pending?.state !== said.state) throw new Error("it was not started in this tab.");
     if (said.error) throw new Error(said.error_description || said.error);
     const body = { ...pending.request, State: said.state, Code: said.code, Iss: said.iss };
     token.set((await anonymously("acl/oidc/complete-auth", body)).SecretID);
@@ -56,7 +56,7 @@ async function beginLogin(method) {
   const nonce = [...crypto.getRandomValues(new Uint32Array(5))].map((each) => each.toString(16)).join("-");
   const request = { AuthMethodName: method, RedirectURI: location.origin + RETURN_PATH, ClientNonce: nonce };
   const url = new URL((await put("acl/oidc/auth-url", {}, request)).AuthURL);
-  if (!/^https?:$/.test(url.protocol)) throw new Error("The provider's address is not that of a web page.");
+  if (!/^https?:$/.test(url.protocol)) throw new Error("The provider's address is not an HTTP or HTTPS URL.");
   sessionStorage.setItem(PENDING, JSON.stringify({ request, state: url.searchParams.get("state"), from: destination() }));
   location.assign(url);
 }
@@ -87,7 +87,7 @@ export async function signIn(page) {
 export function account(page) {
   if (session.hasAcls && !session.token) return signIn(page);
   page.title = "Your token";
-  if (!session.token) return () => [heading("Open access"), notice("warn", "This cluster has no ACLs. Whoever reaches this page may do everything.")];
+  if (!session.token) return () => [heading("Open access"), notice("warn", "This cluster has no ACLs. Anyone who can reach the web UI has full access.")];
   const { Name, Type, AccessorID, Policies, Roles, ExpirationTime } = session.token;
   const signOut = () => (token.set(""), location.assign(to.page("")));
   return () => [
@@ -105,7 +105,7 @@ export function closed(page) {
   page.title = "Not enabled";
   const choice = (title, text, setting) => card(title, [h("p.note", text), h("pre.code", setting)]);
   return () => h(".narrow",
-    heading("The web page is not enabled", { note: "This cluster does not let HTTP read or change its jobs. Add one of these settings to the configuration of all servers, and restart them." }),
+    heading("The web UI is not enabled", { note: "This cluster does not allow reading or changing jobs over HTTP. Add one of these settings to the configuration of all servers, and restart them." }),
     choice("With tokens", ["Users sign in, and have the rights of their tokens. ", h("code.whole", "encamp help acls"), " has the steps."], "acl { enabled = true }"),
     choice("Without tokens", "Every user and every task that reaches this port may then do everything.", 'http { access = "open" }'));
 }

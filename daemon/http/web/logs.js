@@ -100,8 +100,8 @@ export function jobLogs(page, job, launches) {
     const results = await Promise.allSettled(tasks.slice(0, JOB_TASKS).flatMap((each) => typesOf(page).map((type) => read(...each, type))));
     state.outputs = Object.fromEntries(results.map((each) => each.value).filter(Boolean));
     state.problem = results.find((each) => each.reason)?.reason.message
-      ?? (allocs.length ? null : "There is no allocation. The Failures tab keeps the last output of those that were deleted.")
-      ?? (tasks.length > JOB_TASKS && `These are ${JOB_TASKS} of ${tasks.length} tasks. \`encamp job logs\` shows all.`);
+      ?? (allocs.length ? null : "There are no allocations. The Failures tab keeps the last output of those that were deleted.")
+      ?? (tasks.length > JOB_TASKS && `Showing ${JOB_TASKS} of ${tasks.length} tasks. \`encamp job logs\` shows all.`);
   }
 
   page.every(JOB_POLL_MS, load);

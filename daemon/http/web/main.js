@@ -85,7 +85,7 @@ function drawNow() {
   document.title = page.title ? `${page.title} · encamp` : "encamp";
   const problem = page.problem;
   render(document.getElementById("app"), [
-    h("a.skip", { href: "#main" }, "Skip to the content"),
+    h("a.skip", { href: "#main" }, "Skip to content"),
     sidebar(),
     h("main", { id: "main", tabindex: -1 },
       problem && notice("warn", `What you see may be out of date. ${sentence(problem.message)} `,

@@ -33,21 +33,21 @@ function actions(page, node) {
   const change = (part, body, done) => put(path`node/${node.ID}/${part}`, {}, { NodeID: node.ID, ...body }).then(() => `${node.Name} ${done}.`);
   if (node.DrainStrategy) {
     return action(page, "Stop drain", "Node.UpdateDrain", {
-      title: `Stop the drain of ${node.Name}?`, body: h("p", "The node keeps its remaining allocations, and takes new work again."),
-      work: () => change("drain", { DrainSpec: null, MarkEligible: true }, "is no longer drained"),
+      title: `Stop the drain of ${node.Name}?`, body: h("p", "The node keeps its remaining allocations, and accepts new allocations again."),
+      work: () => change("drain", { DrainSpec: null, MarkEligible: true }, "is no longer draining"),
     });
   }
   const next = node.SchedulingEligibility === "eligible" ? "ineligible" : "eligible";
   return [
     action(page, `Make ${next}`, "Node.UpdateEligibility", {
       title: `Make ${node.Name} ${next}?`,
-      body: h("p", next === "eligible" ? "The node takes new work again." : "The node takes no new work. Its allocations go on running."),
+      body: h("p", next === "eligible" ? "The node accepts new allocations again." : "The node accepts no new allocations. Its allocations keep running."),
       work: () => change("eligibility", { Eligibility: next }, `is ${next}`),
     }),
     action(page, "Drain", "Node.UpdateDrain", {
       title: `Drain ${node.Name}?`, danger: true,
       body: [
-        h("p", "The node takes no new work, and its allocations move to other nodes."),
+        h("p", "The node accepts no new allocations, and its allocations move to other nodes."),
         field("Deadline", h("select", { name: "seconds" }, DEADLINES.map(([value, text]) => h("option", { value }, text))),
           "Allocations that remain at the deadline are stopped."),
         h("label", h("input", { type: "checkbox", name: "keep" }), " Keep system jobs running"),

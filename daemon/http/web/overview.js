@@ -62,7 +62,7 @@ export async function overview(page) {
     return [
       heading("Overview", {
         status: leader ? quorumBadge(servers) : badge("failed", "no leader"),
-        note: [`Region ${jobs.Region} · `, link(to.page("servers"), aliveOf(servers)), leader && ` · led by ${leader}`],
+        note: [`Region ${jobs.Region} · `, link(to.page("servers"), aliveOf(servers)), leader && ` · leader: ${leader}`],
         actions: h("a.button.primary", { href: to.page("jobs/run") }, "Run a job"),
       }),
       h(".tiles",
@@ -70,7 +70,7 @@ export async function overview(page) {
         tile("Nodes", "clients", counts.Nodes, ["ready"]), tile("Deployments", "deployments", counts.Deployments, ["running"])),
       h(".columns",
         h(".stack",
-          card(needsAttention ? "Jobs, those that need attention first" : "Jobs",
+          card(needsAttention ? "Jobs (problems first)" : "Jobs",
             rows(jobs, pick("jobs", "id", "status", "running", "submitted"), "There are no jobs yet."), link(to.page("jobs"), "All jobs")),
           card("Fullest nodes", rows(nodes, pick("nodes", "name", "status", "cpu", "memory"), "No node has joined yet."),
             link(to.page("topology"), "Topology"))),

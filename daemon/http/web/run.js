@@ -94,7 +94,7 @@ export async function run(page, name) {
       ]),
       card("Plan", h(".padded.stack", { "aria-live": "polite" },
         problem && notice("bad mono", problem),
-        planned ? planView(planned.answer) : !problem && muted(isBusy ? "Asking the servers…" : "A plan shows what would change. Nothing changes until you run it.")),
+        planned ? planView(planned.answer) : !problem && muted(isBusy ? "Planning…" : "A plan shows what would change. Nothing changes until you run it.")),
       planned && button("Run", submit, { kind: "primary" }))),
   ];
 }
@@ -110,7 +110,7 @@ function planView({ Annotations, Diff, FailedTGAllocs, Explanations, Warnings })
   const counts = (updates) => Object.entries(UPDATES).filter(([key]) => updates[key]).map(([key, text]) => `${number(updates[key])} ${text}`);
   const failed = Object.keys(FailedTGAllocs ?? {});
   return [
-    failed.map((group) => notice("warn", h("b", `Not all of the group ${group} can be placed.\n`), [Explanations?.[group] ?? []].flat().join("\n"))),
+    failed.map((group) => notice("warn", h("b", `Not all allocations of group ${group} can be placed.\n`), [Explanations?.[group] ?? []].flat().join("\n"))),
     !failed.length && notice("good", "All allocations can be placed."),
     Object.entries(Annotations.DesiredTGUpdates ?? {}).map(([group, updates]) => h("p", h("b", group), `: ${counts(updates).join(", ") || "nothing to do"}`)),
     Warnings && notice("warn", Warnings.trim()),

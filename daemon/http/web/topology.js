@@ -65,7 +65,7 @@ export async function topology(page) {
         select("Grouping", group(), ["datacenter", "pool", "class"].map((each) => [each, `By ${each}`]), choose("group")),
       ],
     }),
-    !details && h(".legend", h("span.accent", "ready"), h("span.warn", "takes no new work"), h("span.bad", "down")),
+    !details && h(".legend", h("span.accent", "ready"), h("span.warn", "accepts no new allocations"), h("span.bad", "down")),
     details?.hues.size <= LEGEND_MAX && h(".legend", [...details.hues].map(([job, hue]) => h("span.job", { style: `--hue:${hue}` }, job))),
     // 10,000 squares are described again only when they have changed
     (drawn ??= [...grouped(frame.rows, group())].sort(([a], [b]) => a.localeCompare(b)).map(section)),

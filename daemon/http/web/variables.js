@@ -28,7 +28,7 @@ export async function variables(page, folder) {
     heading("Variables", { actions: h("a.button.primary", { href: to.page("variables/new") }, "New variable") }),
     card("", [
       h("header", h(".actions", searchBox("Path begins with", page.query("prefix"), change("prefix")), namespaceChoice(page.query("namespace"), change("namespace")))),
-      table(columns, found, page.query("prefix") ? "No path begins with this." : "There are no variables."),
+      table(columns, found, page.query("prefix") ? "No variables match this prefix." : "There are no variables."),
       (next || page.query("from")) && h("footer", button("First page", () => change("from")("")),
         button("Next", () => change("from")(next), { refusal: !next && "This is the last page" })),
     ]),

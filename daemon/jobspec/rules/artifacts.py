@@ -100,7 +100,7 @@ def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
         return
     shown = place_in_allocation(task, path)
     if shown == "." or shown.startswith(".."):
-        report.error("destination", f'"{path}" leads outside the directory of the allocation')
+        report.error("destination", f'"{path}" points outside the directory of the allocation')
     elif shown == task.name and artifact.mode == "file":
         message = f'"{path}" is the directory of the task, and mode = "file" needs the name of a file'
         report.error("destination", message, 'destination = "local/NAME"')

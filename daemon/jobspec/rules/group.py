@@ -64,7 +64,7 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             "." not in job.id and bool(VOLUME_NAME.fullmatch(anonymous_name(job.id, group.name))),
             "keep_anonymous_volumes",
             "the names of the job and the group do not form a valid volume name",
-            "use letters, digits, - and _, and at most 117 characters in all",
+            "use letters, digits, - and _, and at most 117 characters in total",
         )
         is_parent = job.periodic or job.parameterized_job
         report.need(

@@ -18,6 +18,7 @@ from daemon.model.policies import (
     RestartPolicy,
     UpdateStrategy,
 )
+from daemon.model.wording import many
 from plugins.durations import format_duration
 
 _RECONCILE = ("best_score", "keep_original", "keep_replacement", "longest_running")
@@ -43,7 +44,7 @@ def check_restart(policy: RestartPolicy, report: Report, *, of_task: bool = Fals
     needed = policy.attempts * policy.delay_ns
     if policy.attempts > 0 and policy.interval_ns >= 5 * SECOND and needed > policy.interval_ns:
         message = (
-            f"{policy.attempts} attempts with a delay of {format_duration(policy.delay_ns)} do not fit into"
+            f"{many(policy.attempts, 'attempt')} with a delay of {format_duration(policy.delay_ns)} would not fit into"
             f" an interval of {format_duration(policy.interval_ns)}"
         )
         say = report.warn if of_task else report.error
@@ -93,7 +94,7 @@ def check_reschedule(policy: ReschedulePolicy, job_type: JobType, report: Report
     needed = sum(delays(policy))
     if needed > policy.interval_ns:
         message = (
-            f"{policy.attempts} attempts take {format_duration(needed)}, longer than the interval of"
+            f"{many(policy.attempts, 'attempt')} would take {format_duration(needed)}, longer than the interval of"
             f" {format_duration(policy.interval_ns)}"
         )
         report.error("interval", message, f"use an interval of at least {format_duration(_fitting(policy))}")

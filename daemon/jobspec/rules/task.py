@@ -125,7 +125,7 @@ def check_inside(path: str, key: str, report: Report) -> None:
         return
     shown = posixpath.normpath(path)
     if "\0" in path or shown in (".", "..") or shown.startswith(("../", "/")):
-        report.error(key, f'"{path}" leads outside the directory of the task')
+        report.error(key, f'"{path}" points outside the directory of the task')
 
 
 def check_resources(resources: Resources, report: Report) -> None:

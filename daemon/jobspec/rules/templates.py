@@ -116,7 +116,7 @@ def check_path(task: Task, path: str, key: str, report: Report) -> None:
         return
     shown = place_in_allocation(task, path)
     if "\0" in path or ("${" not in path and (shown == "." or shown.startswith(".."))):
-        report.error(key, f'"{path}" leads outside the directory of the allocation')
+        report.error(key, f'"{path}" points outside the directory of the allocation')
 
 
 def _check_text(template: Template, report: Report) -> None:

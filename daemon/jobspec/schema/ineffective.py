@@ -127,7 +127,7 @@ def _logs(block: Fields) -> Iterator[Finding]:
 
 def _lifecycle(block: Fields) -> Iterator[Finding]:
     if block.values.get("hook") == "poststop":
-        yield ("sidecar",), "a poststop task starts after the main tasks have ended", "remove it"
+        yield ("sidecar",), "a poststop task starts after the main tasks have terminated", "remove it"
 
 
 def _comparison(block: Fields) -> Iterator[Finding]:

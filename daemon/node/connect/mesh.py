@@ -146,7 +146,7 @@ class Mesh:
                 report = await self._proxy.stats()
         except OSError as error:
             cause = self._failures.get("proxy") or str(error) or "it hangs or is overloaded"
-            problem = f"the proxy of the service mesh does not answer: {cause}"
+            problem = f"the proxy of the service mesh does not respond: {cause}"
             raise Unavailable(problem, **{PROXY_PROBLEM: problem}) from error
         problems = [
             f"{effect}: {self._failures[name]}" for name, effect in _EFFECTS.items() if name in self._failures
@@ -175,7 +175,7 @@ class Mesh:
         elif await first(self._changed.wait_past(seen, recheck_s), self._proxy.has_ended.wait()) is False:
             await self._load(force=True)
         elif self._proxy.has_ended.is_set() and self._table.members:
-            raise OSError("the proxy has ended, and its connections with it; starting another")
+            raise OSError("the proxy has exited, which closed its connections; starting another")
 
     async def _follow_instances(self) -> None:
         seen = self._members_changed.value, self._reader.changed.value
@@ -209,7 +209,7 @@ class Mesh:
         if answer is True:
             return
         if answer.index < table.index:
-            raise Unavailable("the server that has answered is behind")
+            raise Unavailable("the server that responded is behind")
         intentions = {
             name: tuple(each for each in answer.intentions if each.namespace == name) for name in namespaces
         }

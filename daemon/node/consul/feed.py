@@ -70,7 +70,7 @@ async def changes(
         except EncampError as error:
             tries += 1
             if tries == 1:
-                log.warning("Consul's API keeps its last data, because no server answers: %s", error)
+                log.warning("Consul's API keeps its last data, because no server responds: %s", error)
             await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=random_))
             continue
         tries = 0

@@ -82,7 +82,9 @@ class Plugin:
             segments = (node.accessible_topology or m.Topology()).segments
             longest = max(map(len, (node.node_id, *segments, *segments.values())))
             if not node.node_id or longest > _TEXT_MAX or len(segments) > _SEGMENTS_MAX:
-                raise GrpcError("INTERNAL", "NodeGetInfo: the node_id is missing, or the answer is too large")
+                raise GrpcError(
+                    "INTERNAL", "NodeGetInfo: the node_id is missing, or the response is too large"
+                )
             info = replace(
                 info,
                 can_stage=offered.has(m.STAGE_UNSTAGE_VOLUME),
@@ -190,7 +192,7 @@ class Plugin:
         )
         made = (await self._call("Controller/CreateVolume", request, m.Created, found)).volume
         if made is None or not made.volume_id:
-            raise GrpcError("INTERNAL", "CreateVolume: the answer has no volume_id")
+            raise GrpcError("INTERNAL", "CreateVolume: the response has no volume_id")
         return CallResult(
             external_id=made.volume_id,
             capacity_bytes=max(0, made.capacity_bytes),

@@ -84,7 +84,7 @@ class DeviceManager:
         except DriverError as error:
             found, failure = (), error.message
         if failure and failure != self._failures.get(plugin.name):
-            log.warning("%s; until it answers, the node offers none of its devices", failure)
+            log.warning("%s; until it responds, the node offers none of its devices", failure)
         self._failures[plugin.name] = failure
         is_news = bool(failure) != (plugin.name in self.problems)
         if failure:

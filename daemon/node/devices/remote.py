@@ -102,7 +102,7 @@ class RemotePlugin:
         except TimeoutError as error:
             self._is_stuck = True
             self._host.loop.call_soon_threadsafe(self._is_back)
-            raise DriverError(f"{who} did not answer within {limit_s:g} s", recoverable=True) from error
+            raise DriverError(f"{who} did not respond within {limit_s:g} s", recoverable=True) from error
         except msgspec.ValidationError as error:
             raise DriverError(f"{who} sent a malformed response: {error}") from error
         except DriverError as error:

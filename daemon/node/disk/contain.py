@@ -26,7 +26,7 @@ def parts_of(path: str) -> list[str]:
         raise InvalidInput("a path cannot contain NUL", path=path)
     parts = [part for part in path.split("/") if part not in ("", ".")]
     if ".." in parts:
-        raise InvalidInput(f"path {path!r} leads out of the allocation's directory", path=path)
+        raise InvalidInput(f"path {path!r} points outside the allocation's directory", path=path)
     if len(parts) > 1 and parts[0] != "alloc" and parts[1] in HIDDEN:
         raise PermissionDenied(f"the {parts[1]} directory of a task cannot be read from outside", path=path)
     return parts

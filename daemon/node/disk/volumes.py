@@ -150,7 +150,7 @@ def _parent(folder: Folder, parts: list[str], destination: str) -> Folder:
         return folder.reach(parts, make=0o755)
     except NotADirectoryError:
         raise DriverError(
-            f"destination {destination!r} of a volume_mount leads through a symbolic link or a file"
+            f"destination {destination!r} of a volume_mount passes through a symbolic link or a file"
         ) from None
 
 

@@ -82,7 +82,7 @@ class DriverHost:
             raise
         carried.cancel()
         await asyncio.wait([outcome], timeout=_CANCEL_S)
-        raise TimeoutError(f"the driver did not answer within {timeout_s:g} s")
+        raise TimeoutError(f"the driver did not respond within {timeout_s:g} s")
 
     async def stop(self) -> None:
         """Cancel what runs on the loop and end the thread. Takes a limited time."""

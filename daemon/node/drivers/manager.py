@@ -222,7 +222,9 @@ class DriverManager:
         try:
             found = await self._host.call(self._drivers[name].fingerprint(), timeout_s=_FINGERPRINT_S)
         except TimeoutError:
-            found = Fingerprint(health="unhealthy", description=f"did not answer within {_FINGERPRINT_S:g} s")
+            found = Fingerprint(
+                health="unhealthy", description=f"did not respond within {_FINGERPRINT_S:g} s"
+            )
         except Exception as error:
             log.warning("fingerprint of driver %s failed: %s", name, error)
             found = Fingerprint(health="unhealthy", description=str(error) or type(error).__name__)

@@ -86,14 +86,14 @@ async def call(address: Address, method: str, request: Message, answer: type[M],
     except GRPCError as error:
         raise GrpcError(error.status.name, (error.message or "")[:_MESSAGE_MAX]) from None
     except TimeoutError:
-        raise GrpcError("DEADLINE_EXCEEDED", f"no answer within {timeout_s:g} s") from None
+        raise GrpcError("DEADLINE_EXCEEDED", f"no response within {timeout_s:g} s") from None
     except (OSError, StreamTerminatedError, ProtocolError, H2Error) as error:
         if channel.received > ANSWER_MAX:
-            raise GrpcError("INTERNAL", f"the answer is larger than {ANSWER_MAX} bytes") from None
+            raise GrpcError("INTERNAL", f"the response is larger than {ANSWER_MAX} bytes") from None
         raise GrpcError("UNAVAILABLE", str(error) or type(error).__name__) from None
     except (ValueError, AssertionError, NotImplementedError) as error:
         # grpclib asserts that a message is complete, and does not implement compression
-        raise GrpcError("INTERNAL", f"the answer cannot be read: {error}") from None
+        raise GrpcError("INTERNAL", f"the response cannot be read: {error}") from None
     except Exception as error:
         # grpclib fails with errors such as AttributeError when the server closes the connection early
         raise GrpcError("UNAVAILABLE", f"the connection was lost ({error!r})") from None

@@ -373,7 +373,9 @@ class AllocRunner:
     def restart(self, task: str, *, all_tasks: bool, reason: str) -> None:
         """Restart one task, all running tasks except sidecars (""), or all tasks. Raises NotFound, Conflict."""
         if self.core.ending:
-            raise Conflict(f"allocation {self.alloc_id} is ending or has ended; it cannot be restarted")
+            raise Conflict(
+                f"allocation {self.alloc_id} is stopping or has terminated; it cannot be restarted"
+            )
         if task and (task not in self.core.tasks or self.core.tasks[task].record.phase != Phase.BACKOFF):
             self.running(task)
         self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks))

@@ -12,13 +12,14 @@ from __future__ import annotations
 import msgspec
 
 from daemon.model.policies import RestartPolicy
+from daemon.model.wording import many
 from daemon.node.runner.records import Window
 from daemon.node.runner.task_events import duration
 
 _JITTER = 0.25
 
 WITHIN = "Restart within policy"
-SUCCESS = "Task ended successfully and needs no restart"
+SUCCESS = "Task exited successfully and needs no restart"
 NONE_ALLOWED = "The restart policy allows no restarts"
 UNRECOVERABLE = "The error is not recoverable by a restart"
 
@@ -58,7 +59,7 @@ def decide(
     if policy.mode == "delay":
         left_ns = max(0, window.started_ns + policy.interval_ns - now_ns)
         reason = (
-            f"More than {policy.attempts} restarts in {duration(policy.interval_ns)}; "
+            f"More than {many(policy.attempts, 'restart')} in {duration(policy.interval_ns)}; "
             "waiting for the next interval"
         )
         # the next end comes after this interval and so starts a new one
@@ -66,5 +67,8 @@ def decide(
         return Verdict(restart=True, reason=reason, delay_ns=delay_ns, window=window)
     if policy.attempts == 0:
         return Verdict(restart=False, reason=NONE_ALLOWED, failed=True, window=window)
-    reason = f"More than {policy.attempts} restarts in {duration(policy.interval_ns)}, and the policy's mode is fail"
+    reason = (
+        f"More than {many(policy.attempts, 'restart')} in {duration(policy.interval_ns)}, and the "
+        "policy's mode is fail"
+    )
     return Verdict(restart=False, reason=reason, failed=True, window=window)

@@ -237,7 +237,9 @@ def sibling_failed(now_ns: int, sibling: str) -> TaskEvent:
 def leader_dead(now_ns: int, leader: str) -> TaskEvent:
     """The leader task has ended."""
     return TaskEvent(
-        type=EventType.LEADER_DEAD, time_ns=now_ns, display_message=f"The leader task {leader!r} has ended"
+        type=EventType.LEADER_DEAD,
+        time_ns=now_ns,
+        display_message=f"The leader task {leader!r} has terminated",
     )
 
 
@@ -246,7 +248,7 @@ def main_dead(now_ns: int) -> TaskEvent:
     return TaskEvent(
         type=EventType.MAIN_DEAD,
         time_ns=now_ns,
-        display_message="All main tasks of the allocation have ended",
+        display_message="All main tasks of the allocation have terminated",
     )
 
 

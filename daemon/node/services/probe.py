@@ -41,7 +41,7 @@ async def run(probe: Probe) -> Result:
         async with asyncio.timeout(probe.timeout_s):
             return await {"http": _http, "grpc": _grpc}.get(probe.type, _tcp)(probe)
     except TimeoutError:
-        return Result(good=False, output=f"no answer within {probe.timeout_s:g} s")
+        return Result(good=False, output=f"no response within {probe.timeout_s:g} s")
     except (OSError, OverflowError, ValueError, h11.ProtocolError) as error:
         # ValueError: a path or a header that cannot be sent, after interpolation
         return Result(good=False, output=str(error) or type(error).__name__)
@@ -171,5 +171,9 @@ async def _answer(connection: h11.Connection, reader: asyncio.StreamReader) -> t
                     body = b"redirected to " + location
             if code in (101, 200) or location or len(body) >= OUTPUT_MAX:
                 break
-    text = f"the answer was {code}" if code in (101, 200) else body[:OUTPUT_MAX].decode(errors="replace")
+    text = (
+        f"the response status was {code}"
+        if code in (101, 200)
+        else body[:OUTPUT_MAX].decode(errors="replace")
+    )
     return Result(good=0 < code < 400, code=code, output=text), location

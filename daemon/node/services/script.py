@@ -43,7 +43,7 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
                 return Result(good=not problem, output=problem[-OUTPUT_MAX:])
             ended = await driver.exec(task_id, expand(probe.task, probe.argv), tty=False, io=io)
     except TimeoutError:
-        return Result(good=False, output=f"the script did not end within {probe.timeout_s:g} s")
+        return Result(good=False, output=f"the script did not finish within {probe.timeout_s:g} s")
     except (DriverError, EncampError, OSError) as error:
         return Result(good=False, output=str(error))
     how = ended.error or (f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}")

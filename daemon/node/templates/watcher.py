@@ -208,7 +208,7 @@ class Watcher:
             except EncampError as error:
                 tries += 1
                 if tries == 1:
-                    log.warning("templates keep their data, because no server answers: %s", error)
+                    log.warning("templates keep their data, because no server responds: %s", error)
                 await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
             finally:
                 for each in (query, more):

@@ -33,7 +33,7 @@ def parse(text: str | bytes) -> dict[str, Any]:
         level = [each for each in inner if isinstance(each, dict | list)]
         if not level:
             return found  # type: ignore[no-any-return]
-    raise Failure(0, f"the answer of Vault is not a JSON object of at most {DEPTH_MAX} levels")
+    raise Failure(0, f"Vault's response is not a JSON object of at most {DEPTH_MAX} levels")
 
 
 def written(value: Any) -> str:

@@ -74,7 +74,7 @@ class Client:
                 raise _failure(response)
             return response.body.decode() or "{}"
         except TimeoutError:
-            why = f"it has not answered within {ANSWER_S:g} s"
+            why = f"it has not responded within {ANSWER_S:g} s"
         except ssl.SSLCertVerificationError as error:
             why = f"its certificate is not trusted ({error.verify_message}); `ca_file` can name its CA"
         except OSError as error:
@@ -82,7 +82,7 @@ class Client:
                 os.strerror(error.errno) if isinstance(error, ConnectionError) and error.errno else str(error)
             )
         except OverflowError:
-            why = f"its answer has more than {answers.BYTES_MAX} bytes"
+            why = f"its response has more than {answers.BYTES_MAX} bytes"
         except (h11.ProtocolError, ValueError):
             why = "the exchange is not valid HTTP"
         raise Failure(0, f"Vault at {self.settings.address} cannot be reached: {why}")
@@ -155,4 +155,4 @@ def _failure(response: Response) -> Failure:
         is_gone = "invalid token" in reason
         what = "the token is not valid" if is_gone else "no policy allows it, or there is no such mount"
         return Failure(status, f"Vault says permission denied: {what}", is_token_gone=is_gone)
-    return Failure(status, f"Vault answers {status}" + (reason and f": {reason[:_REASON_MAX]}"))
+    return Failure(status, f"Vault returned {status}" + (reason and f": {reason[:_REASON_MAX]}"))

@@ -52,7 +52,7 @@ class Remote:
             ) from None
         token = answers.lease_of(answers.member(answer, "auth"), "client_token")
         if not (token.id and token.id.isascii() and token.id.isprintable()):
-            raise Failure(0, "the answer of Vault to the login has no token")
+            raise Failure(0, "Vault's response to the login has no token")
         return token
 
     async def renew_token(self, token: str) -> float:

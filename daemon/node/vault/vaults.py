@@ -91,7 +91,7 @@ class Vaults:
                 status = parse(await self.client(cluster).request("sys/seal-status"))
                 found, is_away = _VERSION.search(str(status.get("version"))), status.get("sealed") is True
                 if found is None:
-                    raise Failure(0, "the answer has no version; is this the address of a Vault?")
+                    raise Failure(0, "the response has no version; is this the address of a Vault?")
                 if found[0] != self._versions.get(cluster):
                     await self._reached(cluster, found[0])
             except Failure as failure:

@@ -180,7 +180,7 @@ def _unpack(top: Folder, entry: FileEntry, info: tarfile.TarInfo, content: IO[by
             files.set_metadata(parent, name, entry)
     except NotADirectoryError:
         raise ValueError(
-            f"the path {files.shown(entry.path)} leads through a link or a file, and may leave the volume"
+            f"the path {files.shown(entry.path)} passes through a link or a file, and may leave the volume"
         ) from None
     except tarfile.TarError as error:
         raise Damaged(f"it is truncated or corrupt in {files.shown(entry.path)} ({error})") from None

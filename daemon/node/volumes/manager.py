@@ -258,7 +258,7 @@ class VolumeManager:
                 raise VolumeProblem("an export is in progress")
             elif users := self._site.users(record):
                 # the servers do not know of one whose job was purged, or that they took for lost
-                raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not ended yet")
+                raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not terminated yet")
             else:
                 await self._remember(record.storage_id, record)
                 await self._plugins.delete(record)

@@ -139,7 +139,7 @@ class VolumePlugins:
         if not os.path.isdir(path):
             raise VolumeProblem(f"the node has no directory {path}")
         if (real := os.path.realpath(path)) != path:
-            raise VolumeProblem(f"{path} leads through a symbolic link; register {real}")
+            raise VolumeProblem(f"{path} passes through a symbolic link; register {real}")
 
     def _make_root(self) -> None:
         self._volumes_dir.parent.mkdir(parents=True, exist_ok=True)

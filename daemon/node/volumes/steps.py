@@ -171,7 +171,7 @@ class Steps:
                     await users[0].done.wait()
         except TimeoutError:
             raise Conflict(
-                f'job "{users[0].placed.job.id}" has not ended within {limit_s:.0f} s; stop it, and try again'
+                f'job "{users[0].placed.job.id}" did not finish within {limit_s:.0f} s; stop it, and try again'
             ) from None
 
     async def _prune(self, restic: Restic, path: str, keep: dict[str, int]) -> None:
@@ -208,7 +208,7 @@ class Steps:
                     ended = await running.driver().exec(task_id, running.action(name), tty=False, io=output)
             except TimeoutError:
                 raise Conflict(
-                    f'the action "{name}" has not ended within {ACTION_S / 3600:g} hours'
+                    f'the action "{name}" did not finish within {ACTION_S / 3600:g} hours'
                 ) from None
             if not ended.successful:
                 # not in the error, because the readers of a volume may not be allowed to see logs

@@ -131,7 +131,7 @@ def zap_reply(
     """The answer to a ZAP request; None when the message is not a ZAP request. Never raises: a key that cannot be
     checked is refused."""
     if len(request) < 7 or request[0] or request[1] != b"1.0":
-        log.error("the gate was asked something that is no ZAP request")
+        log.error("the gate was asked something that is not a ZAP request")
         return None
     _, version, number, domain, address, _, mechanism, *proof = request
     head = [b"", version, number]

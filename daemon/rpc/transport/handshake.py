@@ -45,7 +45,7 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
             "accepted; `encamp operator keys list` on a server shows the keys"
         )
     if event in (zmq.EVENT_CLOSED, zmq.EVENT_CONNECT_RETRIED):
-        return Unavailable(f"nobody answers at {address}", **_soon())
+        return Unavailable(f"nothing responds at {address}", **_soon())
     if event == zmq.EVENT_DISCONNECTED:
         return Unavailable(f"the connection to {address} was lost", **_soon())
     if has_keys:

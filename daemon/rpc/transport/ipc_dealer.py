@@ -118,7 +118,7 @@ class IpcDealer:
             self.wait((), until - time.monotonic())
         if not self._decoder.is_ready:
             self._drop()
-            raise Unavailable(f"nobody answers at {address}")
+            raise Unavailable(f"nothing responds at {address}")
         threading.Thread(target=self._keep_alive, name="keepalive", daemon=True).start()
 
     def send(self, parts: Sequence[bytes]) -> None:

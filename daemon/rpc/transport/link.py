@@ -93,7 +93,7 @@ class Link:
         if self.lost.done():
             raise self.lost.result()
         if not self._up.done():
-            raise Unavailable(f"no answer from {self.address} within {timeout_s:g} s", retry_after_s=1)
+            raise Unavailable(f"no response from {self.address} within {timeout_s:g} s", retry_after_s=1)
 
     def _on_monitor(self, parts: list[bytes]) -> None:
         event = handshake.read_event(parts)

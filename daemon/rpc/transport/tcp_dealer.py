@@ -101,7 +101,7 @@ def _failure(
     try:
         socket.connect(endpoint(socket, address))
         if not monitor.poll(int(timeout_s * 1000)):
-            return Unavailable(f"no answer from {address} within {timeout_s:g} s")
+            return Unavailable(f"no response from {address} within {timeout_s:g} s")
         return failure(read_event(monitor.recv_multipart()), address, has_keys=has_keys)
     finally:
         socket.disable_monitor()

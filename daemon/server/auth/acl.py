@@ -297,7 +297,7 @@ class WorkloadTokens:
         [alloc] = state.allocs_by_id([claims.alloc_id])
         job = state.job(alloc.namespace, alloc.job_id) if alloc is not None else None
         if alloc is None or job is None or alloc.client_terminal:
-            refuse(operation, f"the token belongs to allocation {claims.alloc_id[:8]}, which has ended")
+            refuse(operation, f"the token belongs to allocation {claims.alloc_id[:8]}, which has terminated")
         job_id = job.parent_id or job.id
         return Task(
             alloc.id,

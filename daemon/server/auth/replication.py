@@ -193,7 +193,7 @@ class Replication(Controller):
             region=region, cluster_id=answer.cluster_id or self._regions.cluster_id(region)
         )
         if not found.cluster_id:
-            raise Unavailable(f"region {region!r} has not told its cluster id yet")
+            raise Unavailable(f"region {region!r} has not reported its cluster id yet")
         can_store = state.feature_level >= c.AuthoritySet.since
         known = state.table("copied_from").get("") or self._authority
         if known is not None and known != found:

@@ -140,7 +140,7 @@ class Bootstrap:
                 answers[address] = status = await self._peers.status(address)
                 self._note(status.server)
             except EncampError as error:
-                log.debug("server %s does not answer: %s", address, error)
+                log.debug("server %s does not respond: %s", address, error)
 
         async with Scope("bootstrap") as scope:
             for address in answers:

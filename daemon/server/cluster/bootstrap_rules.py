@@ -66,7 +66,7 @@ def next_step(
             if founder.beginning and me.server.id in founder.founders:
                 return Begin(cluster_id, founder.beginning)
         return (
-            Join(cluster_id) if me.server.id not in answer.founders else Wait("its founder does not answer")
+            Join(cluster_id) if me.server.id not in answer.founders else Wait("its founder does not respond")
         )
     return _without_a_cluster(me, answers, others)
 
@@ -80,7 +80,7 @@ def _without_a_cluster(
         return Wait("none of the servers to join belongs to a cluster, and bootstrap_expect is not set here")
     silent = sorted(address for address, answer in answers.items() if answer is None)
     if silent:
-        return Wait(f"no answer from {', '.join(silent)}; a cluster is founded when all servers answer")
+        return Wait(f"no response from {', '.join(silent)}; a cluster is founded when all servers respond")
     distinct = {answer.server.id: address for address, answer in sorted(others.items())}
     others = {address: others[address] for address in sorted(distinct.values())}
     if len(others) + 1 < me.bootstrap_expect:

@@ -87,7 +87,7 @@ class Recovery:
                     attempts=ASKED_MAX,
                 )
             except EncampError as error:
-                log.info("server %s does not answer: %s", server.name or server.id, error)
+                log.info("server %s does not respond: %s", server.name or server.id, error)
                 return
             if answer.server.id == server.id and answer.cluster_id == self._log.cluster_id:
                 found[server.id] = replace(server, status=ALIVE, last_index=answer.index)
@@ -103,7 +103,7 @@ class Recovery:
         alive = [server for server in voters if server.status == ALIVE]
         if len(alive) > len(voters) // 2:
             raise Conflict(
-                f"{len(alive)} of the {len(voters)} servers answer, which is a majority: they elect a leader as "
+                f"{len(alive)} of the {len(voters)} servers respond, which is a majority: they elect a leader as "
                 "soon as their raft ports reach each other; no recovery is needed"
             )
         best = max(servers, key=lambda server: (server.status == ALIVE, server.last_index))

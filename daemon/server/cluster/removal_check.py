@@ -69,7 +69,7 @@ class RemovalCheck:
             try:
                 answer = await self._peers.status(server.rpc_address)
             except EncampError as error:
-                log.debug("server %s does not answer: %s", server.name, error)
+                log.debug("server %s does not respond: %s", server.name, error)
                 continue
             if answer.server.id == member.id and answer.cluster_id not in ("", self._log.cluster_id):
                 return (

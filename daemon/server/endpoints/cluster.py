@@ -77,7 +77,7 @@ class ClusterEndpoints:
         """Receive a snapshot from the leader."""
         head = decode_message(request.head)
         if not isinstance(head, InstallSnapshot):
-            raise InvalidInput(f"a snapshot begins with its head, not with a {type(head).__name__}")
+            raise InvalidInput(f"a snapshot begins with its header, not with a {type(head).__name__}")
 
         async def pieces() -> AsyncIterator[bytes]:
             while (piece := await call.stream.recv()) is not None:

@@ -101,7 +101,7 @@ class Oidc:
         )
         if status != 200:
             raise web.failure(
-                "user info", f"the answer has the status {status}; OIDCDisableUserInfo skips it"
+                "user info", f"the response has the status {status}; OIDCDisableUserInfo skips it"
             )
         if more.get("sub") != claims["sub"]:
             refuse("the provider's user info is about another user (sub)")
@@ -171,7 +171,7 @@ async def _redeem(
         advice = "check OIDCClientID and OIDCClientSecret" if said == "invalid_client" else "try again"
         refuse(f"the identity provider did not accept the code ({said}); {advice}")
     if status != 200 or not isinstance(tokens.get("id_token"), str):
-        raise web.failure("token endpoint", f"its answer (status {status}) has no ID token")
+        raise web.failure("token endpoint", f"its response (status {status}) has no ID token")
     return tokens
 
 

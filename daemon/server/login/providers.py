@@ -108,7 +108,7 @@ class Providers:
                         status, found = await web.fetch(what, url, ca_pem)
                         if status != 200:
                             raise web.failure(
-                                what, f"the answer has the status {status}; check the auth method's URL"
+                                what, f"the response has the status {status}; check the auth method's URL"
                             )
                         cached.value, cached.fetched_s = await in_thread(read, found), now_s()
                     except Unavailable as error:

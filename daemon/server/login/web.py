@@ -53,7 +53,7 @@ async def fetch(
         async with asyncio.timeout(FETCH_S):
             status, body = await _exchange(url, ca_pem, authorization, form)
     except TimeoutError:
-        why = f"there was no complete answer within {FETCH_S:g} s"
+        why = f"there was no complete response within {FETCH_S:g} s"
     except ssl.SSLCertVerificationError:
         why = (
             "its certificate is not trusted; DiscoveryCaPem and JWKSCACert of the auth method can name its CA"
@@ -61,7 +61,7 @@ async def fetch(
     except OSError as error:
         why = f"the connection failed ({type(error).__name__})"
     except OverflowError:
-        why = f"the answer has more than {BYTES_MAX} bytes"
+        why = f"the response has more than {BYTES_MAX} bytes"
     except (h11.ProtocolError, ValueError):
         why = "the exchange is not valid HTTP"
     else:
@@ -73,7 +73,7 @@ async def fetch(
             found = None
         if isinstance(found, dict) or status != 200:
             return status, found if isinstance(found, dict) else {}
-        why = "the answer is not a JSON object"
+        why = "the response is not a JSON object"
         why += " or a signed JWT; OIDCDisableUserInfo skips it" if read_jwt is not None else ""
     log.warning("the %s at %s cannot be used: %s", what, url, why)
     raise failure(what, why)

@@ -129,7 +129,7 @@ class MassLossController(Controller):
         self._returned = self._released = 0
         found = losses(self._context.state.nodes(), self._context.clock.now_ns())
         log.warning(
-            "mass loss of nodes: %d of %d have vanished; from now on the allocations of at most %d nodes a "
+            "mass loss of nodes: %d of %d were lost; from now on the allocations of at most %d nodes a "
             "minute are replaced (mass_loss_share_percent is %d); `encamp operator scheduler set-config "
             "-mass-loss-share 0` replaces all of them at once",
             found.gone,

@@ -68,7 +68,7 @@ class RolloutController(Controller):
             request = RolloutPhasesRequest(rollouts=asked)
             return (await self._regions.call(region, ROLLOUT_PHASES, request, timeout_s=_CALL_S)).phases
         except EncampError as error:
-            self.log.debug("region %s does not say how far it is: %s", region, error)
+            self.log.debug("region %s does not report its progress: %s", region, error)
             return None
 
 

@@ -97,7 +97,7 @@ class HeartbeatBatcher:
             with self._dispatcher.deadlines.within(until_s - loop.time()):
                 return await beat.answer
         except TimeoutError:
-            raise DeadlineExceeded("the leader has not answered this heartbeat in time") from None
+            raise DeadlineExceeded("the leader has not responded to this heartbeat in time") from None
         finally:
             self._waiting -= 1
 
@@ -116,7 +116,7 @@ class HeartbeatBatcher:
         try:
             answer = await batch.connection.call(api.NODE_HEARTBEATS, request, timeout_s=timeout_s)
         except NotFound:
-            log.info("the leader is of an older version: heartbeats are passed on one by one")
+            log.info("the leader is of an older version: heartbeats are forwarded one by one")
             self._old, self._old_until_s = batch.connection, loop.time() + OLD_S
             for beat in beats:
                 _settle(beat, None)

@@ -264,7 +264,7 @@ class LeaderRouter:
                     return await self._heartbeats.send(connection, body, timeout_s)
                 return await connection.call_raw(operation.name, body, timeout_s=timeout_s)
         except TimeoutError:
-            raise Unavailable("contact with the leader was lost before it answered", lost=True) from None
+            raise Unavailable("contact with the leader was lost before it responded", lost=True) from None
         finally:
             self._asked.pop(limit, None)
 

@@ -223,7 +223,7 @@ class RegionRouter:
 
     def _unreachable(self, region: str, failures: list[str]) -> Unavailable:
         said = "; ".join(failures) or "all of its servers have failed, or cannot be reached from here"
-        return Unavailable(f"region {region!r} does not answer: {said}", retry_after_s=1)
+        return Unavailable(f"region {region!r} does not respond: {said}", retry_after_s=1)
 
 
 def _may_ask_another(operation: Operation[Any, Any], error: EncampError) -> bool:

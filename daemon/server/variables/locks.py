@@ -87,4 +87,4 @@ class Locks(Controller):
             log.warning("the lock on variable %s/%s is released later: %s", namespace, path, error)
             self._ends[key] = (lock_id, self._context.clock.mono_s() + _RETRY_S)
         else:
-            log.info("the lock on variable %s/%s has ended: its holder did not renew it", namespace, path)
+            log.info("the lock on variable %s/%s has expired: its holder did not renew it", namespace, path)

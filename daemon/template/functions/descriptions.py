@@ -28,7 +28,7 @@ DESCRIPTIONS = {
         "tree PATH": "All keys and values below a path.",
         "safeTree PATH": "The same, but rendering waits until there is at least one.",
         "secret PATH [KEY=VALUE]...":
-            "A secret of Vault, or the variable that stands for it. With arguments, the answer to a write, such as a "
+            "A secret of Vault, or the variable that stands for it. With arguments, the response to a write, such as a "
             "certificate. Rendering waits until it exists.",
         "secrets PATH": "The names of the secrets below a path.",
         "pkiCert PATH [KEY=VALUE]...":

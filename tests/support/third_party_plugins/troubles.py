@@ -54,7 +54,7 @@ AT_LOAD = {
         _DRIVER.format(name="misfit", trouble="pass", hook="encamp_drivers").replace("self, task", "self"),
         "it is called as `start(self, task)`",
     ),
-    "stuck": ("import time\nwhile True: time.sleep(0.05)", "did not answer"),
+    "stuck": ("import time\nwhile True: time.sleep(0.05)", "did not respond"),
     "strange": (
         _DRIVER.format(name="strange", trouble="pass", hook="encamp_drivers").replace('": "1"}', '": 5}'),
         "fingerprint",

@@ -88,7 +88,7 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
         "the rack to be down", lambda: all(site.status_of(name) == "down" for name in rack), 40, site.told
     )
     leader.says(
-        f"of {NODES} have vanished; from now on the allocations of at most {FEW} nodes a minute are replaced"
+        f"of {NODES} were lost; from now on the allocations of at most {FEW} nodes a minute are replaced"
     )
 
     def given_up() -> set[str]:

@@ -45,7 +45,7 @@ job "{name}" {{
 #: name of the plugin -> words of what its failed task says.
 FAULTS = {
     "raising": "plugin 'raising' has a bug: ValueError: the sky is green",
-    "holding": "plugin 'holding' did not answer",
+    "holding": "plugin 'holding' did not respond",
     "exiting": "plugin 'exiting' exited with exit code 7",
     "crashing": "plugin 'crashing' was killed by SIGSEGV",
     "lying": "plugin 'lying' has a bug: the response to `start` is malformed",

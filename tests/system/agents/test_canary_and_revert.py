@@ -24,7 +24,7 @@ def test_a_canary_waits_to_be_promoted_and_then_the_rest_follows(dev_agent: Agen
     dev_agent.run("job", "run", file, limit_s=90)
     assert versions(dev_agent, "canary") == [0, 0, 0]
     done = dev_agent.run("job", "run", "-var", "release=2", file, limit_s=90)
-    assert "1 canary is healthy and waits for promotion" in done.stdout
+    assert "1 canary is healthy and waiting for promotion" in done.stdout
     assert versions(dev_agent, "canary") == [0, 0, 0, 1], "the canary comes beside the old ones"
     dev_agent.run("job", "promote", "-detach", "canary")
     wait_for("the rest to follow", lambda: versions(dev_agent, "canary") == [1, 1, 1], 60, dev_agent.tail)

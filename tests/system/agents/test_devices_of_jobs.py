@@ -66,7 +66,7 @@ def test_jobs_take_turns_with_the_only_device(make_agent: AgentFactory, gadget: 
     submit(agent, "first")
     has_device(agent, "first")
     submit(agent, "second")
-    waits(agent, "second", "acme/gadget", ": 0 free of 1 healthy, 1 needed")
+    waits(agent, "second", "acme/gadget matching the constraints: 0 free of 1 healthy, 1 needed")
 
     status = agent.run("node", "status", "-self", "-stats").stdout
     assert "acme/gadget/m1  g0" in status and "7/100 %" in status
@@ -82,6 +82,6 @@ def test_jobs_take_turns_with_the_only_device(make_agent: AgentFactory, gadget: 
     assert agent.running("second")
     agent.run("job", "stop", "second")
     submit(agent, "third")
-    waits(agent, "third", "0 healthy acme/gadget")
+    waits(agent, "third", "acme/gadget matching the constraints: 0 healthy")
     gadget.write_text("g0\n")
     has_device(agent, "third")

@@ -247,7 +247,7 @@ def test_protocols_options_and_statistics(machines):
     )
 
     assert shop.once("/fail")["status"] == 500
-    says(node, "1 with a status from 500", "route", "usage", SHOP)
+    says(node, "1 with a 5xx status", "route", "usage", SHOP)
     assert "encamp_route_errors_total" in node.as_root("operator", "metrics")
     node.as_root("connect", "rotate", "-revoke")
     caddies(node)[0].suspend()

@@ -213,7 +213,7 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         log.unlink()
         log.mkdir()
         proxies(near.place)[0].send_signal(signal.SIGKILL)
-        said = f"the proxy of the service mesh does not answer: [Errno 21] Is a directory: '{log}'"
+        said = f"the proxy of the service mesh does not respond: [Errno 21] Is a directory: '{log}'"
         wait_for(
             "the explanation", lambda: f"on node node1, {said}" in encamp("job", "why", "web"), detail=told
         )

@@ -144,7 +144,7 @@ def test_regions_part_and_meet_again_while_all_keys_change(regions: Regions, tmp
 
 
 def _times_read(member: Member) -> int:
-    return (member.place / "agent.log").read_text().count("configuration was read again")
+    return (member.place / "agent.log").read_text().count("configuration was reloaded")
 
 
 def _times_up(member: Member) -> int:

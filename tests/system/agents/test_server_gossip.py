@@ -99,7 +99,7 @@ def test_servers_gossip_with_the_keys_of_a_changed_key_file(cluster: Cluster) ->
             log = server.place / "agent.log"
             wait_for(
                 "the key file to be read",
-                lambda log=log, step=step: log.read_text().count("configuration was read again") == step,
+                lambda log=log, step=step: log.read_text().count("configuration was reloaded") == step,
             )
     after = wait_for(
         "one new key everywhere", lambda: (k := keyring()) and before not in k and k, LONG_S, cluster.logs
@@ -120,6 +120,8 @@ def test_a_server_without_a_cluster_is_joined_by_a_command(cluster: Cluster) -> 
     two = cluster.servers["server2"]
     wait_for("the first", lambda: cluster.voters() == {"server1"}, LONG_S, cluster.logs)
     done = cluster.run("server", "join", two.address, "127.0.0.1:9")
-    assert done.returncode == 0 and "Joined 1 servers" in done.stdout and "Not joined" in done.stdout
+    assert (
+        done.returncode == 0 and "Joined 1 server successfully" in done.stdout and "Not joined" in done.stdout
+    )
     wait_for("one cluster of two", lambda: cluster.voters() == {"server1", "server2"}, LONG_S, cluster.logs)
     assert cluster.run("server", "join", "127.0.0.1:9").returncode == 1

@@ -154,7 +154,7 @@ def test_a_job_follows_a_repository_with_its_own_identity(make_agent):
     wait_for_note("error", "bad.nomad.hcl:1")
     (repository / "link").symlink_to(policy)
     commit(bad__nomad=job("bad", '${file("link")}'))
-    wait_for_note("error", "leads outside")
+    wait_for_note("error", "points outside")
     assert jobs(agent, *token) == {"watch": 0, "web": 1}
     assert "mine" not in agent.run("acl", "policy", "list", *token).stdout
     (repository / "link").unlink()

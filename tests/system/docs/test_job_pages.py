@@ -40,7 +40,7 @@ DISPATCH = re.search(r"\| (encamp job dispatch .*) encode -$", PAGES["job-types.
 #: examples that ask for what a machine of the tests has not: they are read and planned, and the plan says what
 #: is missing. They do not run.
 NO_SUCH_MACHINE = {
-    "trainer": "0 healthy nvidia/gpu",
+    "trainer": "nvidia/gpu matching the constraints: 0 healthy",
     "wired": 'does not support network mode "cni/lan"',
 }
 CONFIG = re.search(r"^```hcl config\n(.*?)^```$", PAGES["blocks.md"], re.MULTILINE | re.DOTALL)

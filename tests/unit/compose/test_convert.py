@@ -214,7 +214,7 @@ def test_no_file_outside_of_the_root_is_read(tmp_path, keys, path):
     result = read_compose(
         (root / "compose.yaml").read_bytes(), str(root / "compose.yaml"), Options(root=str(root))
     )
-    assert result.job is None and "leads outside" in render(result.errors)
+    assert result.job is None and "points outside" in render(result.errors)
 
 
 @pytest.mark.parametrize("rounds", [3, pytest.param(400, marks=pytest.mark.long)])

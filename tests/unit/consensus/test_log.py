@@ -471,7 +471,7 @@ async def test_a_disk_that_hangs_is_left_behind(caplog):
     future = log.propose_nowait(register(1))
     await until(lambda: log.status()["last_index"] == BORN + 1)
     await log.close()
-    assert "has not answered" in caplog.text
+    assert "has not responded" in caplog.text
     with pytest.raises(Unavailable):
         await future
     store.free.set()

@@ -151,7 +151,7 @@ def test_names_in_a_zip_arrive_as_they_were_packed(tmp_path, raw, system, unicod
 def test_absolute_names_stay_inside_and_backslashes_do_not_lead_out(tmp_path):
     assert unpack(tmp_path, zipped({"/": b"", "/a/b": b"x"}), "zip") == {"a/b": b"x"}
     assert unpack(tmp_path, tarball(("/a", b"x"), ("/b", "= /a"))) == {"a": b"x", "b": b"x"}
-    with pytest.raises(FetchError, match="leads out of the archive"):
+    with pytest.raises(FetchError, match="points outside the archive"):
         unpack(tmp_path, zipped({"..\\x": b""}, create_system=0), "zip")
 
 

@@ -73,7 +73,7 @@ def test_the_task_gets_the_file_and_not_its_content_coding(web, path, answer, fa
         (encoded(PACKED[:-3]), "Content-Encoding: gzip, but the compressed data is truncated"),
         (encoded(b"x", "br"), "Content-Encoding: br, which is not supported"),
         (encoded(gzip.compress(bytes(5000))), "exceeds the limit of 1000 B when decoded"),
-        (Answer(TEXT, 206), "answered 206"),
+        (Answer(TEXT, 206), "returned 206"),
         (Answer(b"", 302), "302 Found without a Location header"),
         (Answer(b"", 302, {"Location": "http://127.0.0.1:x/"}), "not a valid URL"),
         (Answer(b"", 302, {"Location": "http://[/"}), "not a valid URL"),

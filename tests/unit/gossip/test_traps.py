@@ -270,7 +270,7 @@ def test_streams_blocked_packets_open() -> None:
     hosts[1].do(hosts[1].core.set_tags, {"v": "2"})
     assert world.run(5.0, lambda: agree(hosts)), told(hosts)
     assert watcher.false_deaths == []
-    assert join(world, hosts[0], hosts[1]) == "no answer in time"
+    assert join(world, hosts[0], hosts[1]) == "no response in time"
 
 
 @pytest.mark.parametrize("seed", range(10))

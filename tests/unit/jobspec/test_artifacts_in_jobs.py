@@ -41,7 +41,7 @@ def test_a_local_path_is_refused_at_submission():
 
 
 def test_a_destination_outside_the_allocation_is_refused_at_submission():
-    assert "leads outside" in problems(destination="../../../x")
+    assert "points outside" in problems(destination="../../../x")
     for path in ("/opt/x", "../alloc/data", "${NOMAD_ALLOC_DIR}/z", "local/new", ".", "/"):
         assert "destination" not in problems(destination=path)
 

@@ -32,7 +32,7 @@ class Servers:
         if method is NODE_REGISTER:
             self.known = request.node
         if self.lose_answers:
-            raise DeadlineExceeded(f"no answer within {timeout_s:g} s")
+            raise DeadlineExceeded(f"no response within {timeout_s:g} s")
         return NodeHeartbeatResponse(heartbeat_ttl_ns=self.interval_ns)
 
 

@@ -181,7 +181,7 @@ async def test_a_gpu_that_fails_is_unhealthy_until_it_answers(machine):
     [group] = await ours.fingerprint()
     assert {one.id: (one.healthy, one.reason) for one in group.devices} == {
         "GPU-0000": (True, ""),
-        "GPU-1000": (False, "it does not answer: GPU 1: GPU is lost"),
+        "GPU-1000": (False, "it does not respond: GPU 1: GPU is lost"),
     }
     assert [stats.id for stats in await ours.statistics()] == ["GPU-0000"]
     del machine.gpus[1]["error"]

@@ -208,7 +208,7 @@ async def test_instances_that_are_dead_silent_or_without_their_service_are_skipp
     monkeypatch.setattr(connections, "HANDSHAKE_S", 0.05)
     await site.change("near", instances={"db": (await site.service(lambda *_: asyncio.Event().wait()),)})
     assert await site.ask() is None
-    assert "no answer in time" in site.traffic().last_error
+    assert "no response in time" in site.traffic().last_error
 
 
 async def test_intentions_decide_each_new_connection(site):

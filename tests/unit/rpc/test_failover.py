@@ -49,7 +49,7 @@ async def test_the_time_for_a_slow_handshake_is_not_spent_on_a_machine_that_is_o
     ):
         link = Link(context, Address("tcp", f"127.0.0.1:{full.getsockname()[1]}"), Dispatcher(), None, 0)
         try:
-            with pytest.raises(Unavailable, match="nobody answers"):
+            with pytest.raises(Unavailable, match="nothing responds"):
                 await link.established(10)
         finally:
             link.close()
@@ -67,7 +67,7 @@ async def test_a_server_that_has_begun_the_handshake_gets_the_whole_time_again()
                 spoke_s = loop.time()
                 connection.sendall(b"\xff")
                 is_in_time = not waiting.done()
-                with pytest.raises(Unavailable, match="no answer"):
+                with pytest.raises(Unavailable, match="no response"):
                     await waiting
                 assert loop.time() - spoke_s > 0.45 or not is_in_time
         finally:

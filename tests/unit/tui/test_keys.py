@@ -114,7 +114,7 @@ async def test_read_only_hides_what_changes():
         assert not hands.app.runner.ran and "Stop job" not in "\n".join(hands.lines)
         assert "edit" not in hands.lines[-1] and "read only" in hands.lines[0]
         await hands.press("m")
-        assert "why it is not running" in "\n".join(hands.lines) and "stop" not in "\n".join(hands.lines)
+        assert "why the job is not running" in "\n".join(hands.lines) and "stop" not in "\n".join(hands.lines)
         assert not [
             action for action in possible({"job": "a", "node": "b"}, None, read_only=True) if action.changes
         ]
@@ -154,14 +154,14 @@ async def test_old_data_stays_while_the_connection_is_lost():
     async with stage() as hands:
         await hands.press("2")
         hands.app.stream.is_lost = True
-        hands.app.on_lost("no agent answers at 10.0.0.1:4647")
+        hands.app.on_lost("no agent responds at 10.0.0.1:4647")
         await hands.settle()
-        assert "no agent answers" in hands.lines[0] and "billing" in hands.lines[3]
+        assert "no agent responds" in hands.lines[0] and "billing" in hands.lines[3]
         assert hands.app.page.grid.is_old
         hands.app.stream.is_lost = False
         hands.app.stream.send()
         await hands.settle()
-        assert "no agent answers" not in hands.lines[0] and not hands.app.page.grid.is_old
+        assert "no agent responds" not in hands.lines[0] and not hands.app.page.grid.is_old
 
 
 @pytest.mark.parametrize("size", [(20, 6), (1, 1), (300, 80)])
@@ -272,7 +272,7 @@ async def test_a_shell_gets_the_terminal(monkeypatch):
         await hands.press("3", "s")
         alloc = hands.app.page.target["alloc"]
         assert ran == [["encamp", "alloc", "exec", "-task", "server", alloc, "/bin/sh"]]
-        assert "has ended with 3" in seen(hands.app)
+        assert "exited with code 3" in seen(hands.app)
 
 
 async def test_what_is_pasted_right_after_select_all_replaces_the_text():
@@ -393,7 +393,7 @@ async def test_the_map_has_a_cursor_that_stays_on_its_node():
 
 async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(monkeypatch):
     async def fails(words, namespace):
-        raise Unavailable("the node does not answer")
+        raise Unavailable("the node does not respond")
 
     async with stage() as hands:
         await hands.press("2", "enter")
@@ -404,7 +404,7 @@ async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(mon
         monkeypatch.setattr(hands.app.runner, "report", fails)
         hands.app.page.content.refresh_if_stale()
         await hands.settle()
-        assert hands.lines[3] == "the node does not answer" and "alloc status -stats" in hands.lines[4]
+        assert hands.lines[3] == "the node does not respond" and "alloc status -stats" in hands.lines[4]
 
 
 async def test_another_server_and_another_region_are_chosen():

@@ -235,9 +235,9 @@ async def test_another_agent_is_found_when_this_one_comes_back(kit):
         await live.shows("leader first")
         real = kit.address
         live.app.connect(f"{real}.gone", "")
-        await live.shows("no agent answers")
+        await live.shows("no agent responds")
         live.app.runner.settings.address = real
-        await live.shows_no_more("no agent answers")
+        await live.shows_no_more("no agent responds")
 
 
 async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit, tmp_path, monkeypatch):

@@ -25,7 +25,7 @@ def _path(text: str, folder: Folder) -> Path:
 
 def _inside(path: Path, folder: Folder) -> Path:
     if folder.root and not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(folder.root)):
-        raise ValueError(f"{path} leads outside of the repository")
+        raise ValueError(f"{path} points outside the repository")
     return path
 
 

@@ -162,7 +162,7 @@ def test_a_task_joins_the_network_of_another(play: Play) -> None:
         await bench.driver.start(server)
         await bench.driver.destroy(stranger.id)
         await bench.driver.start(client)
-        await eventually(lambda: bench.log(client, "stdout") == b"hello\n", "the answer is logged")
+        await eventually(lambda: bench.log(client, "stdout") == b"hello\n", "the response is logged")
         # the tasks of an allocation end in any order
         for task in (server, client):
             await bench.driver.destroy(task.id)
@@ -253,7 +253,7 @@ def test_facts_and_errors_are_about_podman(play: Play, podman_engine: Podman) ->
     async def story(bench: Bench) -> None:
         async def answered():
             found = await bench.driver.fingerprint()
-            return found if "did not answer within" not in found.description else None
+            return found if "did not respond within" not in found.description else None
 
         # podman runs several helpers for its facts, which can outlast a fingerprint on a busy machine
         found = await eventually(answered, "an answer in time", 120)

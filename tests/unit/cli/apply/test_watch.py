@@ -105,7 +105,7 @@ def test_a_bad_commit_is_reported_and_the_next_one_applied(repository, regions, 
     (repository.path / "a/site").mkdir()
     (repository.path / "a/site/loop").symlink_to(".")
     repository.commit({"a/compose.yaml": SERVICE + '    volumes: ["./site:/site:ro"]\n'})
-    assert "link that leads back" in poll()
+    assert "link that points back" in poll()
     repository.commit({"a/compose.yaml": None, "a/web.hcl": job_text("web")})
     with monkeypatch.context() as patch:
         patch.setattr(Folder, "read", lambda _: 1 / 0)

@@ -50,7 +50,7 @@ def test_flags_win_over_files(started: list[AgentConfig], encamp: Encamp, tmp_pa
     (config,) = started
     assert (config.region, config.datacenter, config.data_dir) == ("south", "y", str(tmp_path))
     # without keys it opens no port
-    assert "4647" not in result.out and "ipc socket only" in result.out
+    assert "4647" not in result.out and "IPC socket only" in result.out
 
 
 def test_every_error_is_shown_and_nothing_starts(

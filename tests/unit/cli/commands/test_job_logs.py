@@ -53,7 +53,7 @@ def test_a_log_continues_where_it_was_interrupted(agent, encamp):
     serve(agent, unreachable, (ALLOC,))
     result = encamp("job", "logs", "-f", "-stdout", "web")
     assert (result.code, result.out.split()[1::2]) == (0, ["one", "two", "three"])
-    assert result.err.count("its logs continue") == 1
+    assert result.err.count("its logs will resume") == 1
 
 
 def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
@@ -74,7 +74,7 @@ def test_more_logs_than_streams_take_turns(agent, encamp, monkeypatch):
     monkeypatch.setattr(job_logs, "STREAMS_MAX", 1)
     serve(agent, lambda: asyncio.Event().wait())
     result = encamp("job", "logs", "-f", "-stdout", "web")
-    assert "in turns of 1" in result.err
+    assert "in batches of 1" in result.err
     for alloc in (ALLOC, ALLOC_3):
         own = [line.split()[1] for line in result.out.splitlines() if line.startswith(alloc[:8])]
         assert own == ["one", "two", "three"]

@@ -119,7 +119,7 @@ def test_run_exits_1_when_an_allocation_fails(agent: ScriptedAgent, encamp: Enca
 @pytest.mark.parametrize(
     ("until", "promoted", "words"),
     [
-        ("promotable", False, "1 canary is healthy and waits for promotion"),
+        ("promotable", False, "1 canary is healthy and waiting for promotion"),
         ("healthy", True, "1 running, its allocation is healthy"),
     ],
 )

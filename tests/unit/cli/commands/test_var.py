@@ -202,7 +202,9 @@ def in_turn(*answers):
     return lambda request: fails(left.pop(0))(request) if isinstance(left[0], Exception) else left.pop(0)
 
 
-@pytest.mark.parametrize("error", [Unavailable("no leader", retry_after_s=1), DeadlineExceeded("no answer")])
+@pytest.mark.parametrize(
+    "error", [Unavailable("no leader", retry_after_s=1), DeadlineExceeded("no response")]
+)
 def test_waiting_for_a_lock_outlasts_a_time_without_a_leader(cluster, encamp, monkeypatch, error):
     monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
     cluster.on(api.VARIABLE_ACQUIRE, in_turn(Conflict("locked"), error, api.Empty(index=1)))
@@ -212,16 +214,16 @@ def test_waiting_for_a_lock_outlasts_a_time_without_a_leader(cluster, encamp, mo
 
 def test_a_lock_whose_answer_was_lost_is_recognized_as_our_own(cluster, encamp, monkeypatch):
     monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
-    cluster.on(api.VARIABLE_ACQUIRE, in_turn(DeadlineExceeded("no answer"), Conflict("locked")))
+    cluster.on(api.VARIABLE_ACQUIRE, in_turn(DeadlineExceeded("no response"), Conflict("locked")))
     assert encamp("var", "lock", "a", "echo mine").out == "mine\n"
 
 
 def test_a_release_that_fails_hides_nothing(cluster, encamp, monkeypatch):
-    cluster.on(api.VARIABLE_RELEASE, fails(DeadlineExceeded("no answer to the release")))
+    cluster.on(api.VARIABLE_RELEASE, fails(DeadlineExceeded("no response to the release")))
     done = encamp("var", "lock", "a", "true")
     assert done.code == 0 and "will expire after its ttl" in done.err
     monkeypatch.setattr("daemon.cli.commands.var_lock._PARTS", 100)
-    cluster.on(api.VARIABLE_RENEW, fails(DeadlineExceeded("no answer")))
+    cluster.on(api.VARIABLE_RENEW, fails(DeadlineExceeded("no response")))
     done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")
     assert done.code == 1 and "the lock is lost, and the command was stopped" in done.err
 

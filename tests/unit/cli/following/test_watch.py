@@ -39,7 +39,8 @@ def test_a_restart_is_said_with_its_cause_and_when_the_task_starts_again() -> No
     told = msgspec.structs.replace(state, events=(*state.events, again))
     alloc = msgspec.structs.replace(ended, task_states={"server": told})
     assert [line.text for line in watch.step([alloc])] == [
-        'Task "server" of allocation "8a1f0000" has ended: Exit Code: 3. Restart within policy; starts again in 17s',
+        'Task "server" of allocation "8a1f0000" has terminated: Exit Code: 3. Restart within policy; '
+        "starts again in 17s",
         "  | no such table",
     ]
     assert watch.step([alloc]) == []

@@ -244,7 +244,7 @@ def test_nodes() -> None:
     node = Node(
         id=NODE,
         drivers={
-            "docker": DriverInfo(health_description="no engine answers at /var/run/docker.sock"),
+            "docker": DriverInfo(health_description="no engine responds at /var/run/docker.sock"),
             "raw_exec": DriverInfo(detected=True, healthy=True),
         },
         node_resources=NodeResources(cpu_shares=4000, memory_mb=8000, disk_mb=90000),
@@ -252,7 +252,7 @@ def test_nodes() -> None:
     )
     assert render(nodes.drivers(node)) == [
         "Driver    Detected  Healthy  Message",
-        "docker    false     false    no engine answers at /var/run/docker.sock",
+        "docker    false     false    no engine responds at /var/run/docker.sock",
         "raw_exec  true      true     <none>",
     ]
     assert render(nodes.node_events(node, zone=UTC))[1] == "2026-01-02T03:04:05Z  Cluster    registered"

@@ -228,7 +228,7 @@ def test_answers_to_key_queries_are_judged() -> None:
     replies = (Reply(name="a", payload=good), Reply(name="b", payload=bad), Reply(name="c", payload=b"\xc1"))
     answers, missing = judge(QueryResult(asked=("a", "b", "c", "d"), replies=replies))
     assert answers["a"].keys == ("f",)
-    assert missing == {"b": "disk full", "c": "an answer that is not understood", "d": "no answer"}
+    assert missing == {"b": "disk full", "c": "an invalid response", "d": "no response"}
 
 
 def test_tags_have_a_bound_and_foreign_meta_reads_as_none() -> None:

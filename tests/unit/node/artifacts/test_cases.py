@@ -227,7 +227,7 @@ async def test_an_unknown_variable_is_sent_as_it_stands(place, web):
 async def test_a_retry_fetches_only_what_is_missing(place, web):
     good, late = Artifact(source=f"{web.url}/app.txt"), Artifact(source=f"{web.url}/late.txt")
     told = await trouble(place, good, late)
-    assert told == f"{web.url}/late.txt answered 404 Not Found"
+    assert told == f"{web.url}/late.txt returned 404 Not Found"
     web.pages["/late.txt"] = b"late"
     await place.fetch(good, late)
     assert web.paths.count("/app.txt") == 1 and place.names() == ["app.txt", "late.txt"]

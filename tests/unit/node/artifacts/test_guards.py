@@ -88,14 +88,14 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
 @pytest.mark.parametrize(
     ("members", "why"),
     [
-        ([("../out", b"x")], "leads out of the archive"),
-        ([("/../out", b"x")], "leads out of the archive"),
-        ([("a/../../out", b"x")], "leads out of the archive"),
+        ([("../out", b"x")], "points outside the archive"),
+        ([("/../out", b"x")], "points outside the archive"),
+        ([("a/../../out", b"x")], "points outside the archive"),
         ([("link", "-> /etc"), ("ok", b"x")], "link points outside the artifact, to /etc"),
         ([("link", "-> ../../secrets")], "link points outside the artifact"),
         ([("d/s", "-> .."), ("d/t", "-> s/..")], "link d/t points outside the artifact"),
         ([("a", "-> b"), ("b", "-> a")], "points outside the artifact"),
-        ([("second", "= ../../../private/x")], "leads out of the archive"),
+        ([("second", "= ../../../private/x")], "points outside the archive"),
         ([("second", "= /etc/passwd")], "a file that is not in the archive"),
         ([("null", tarfile.CHRTYPE)], "which is a device or a pipe"),
         ([("pipe", tarfile.FIFOTYPE)], "which is a device or a pipe"),
@@ -267,7 +267,7 @@ async def test_a_repository_with_more_files_than_allowed_is_given_up(place, tmp_
 async def test_passwords_in_urls_are_used_and_not_told(place, web):
     url = web.url.replace("http://", "http://me:hunter2@")
     told = await trouble(place, f"{url}/nosuch?token=hunter2")
-    assert "answered 404 Not Found" in told and "hunter2" not in told
+    assert "returned 404 Not Found" in told and "hunter2" not in told
     assert web.asked[0][1]["Authorization"] == "Basic bWU6aHVudGVyMg=="
     assert "hunter2" not in await trouble(place, f"git::{url}/nosuch") + "".join(place.events)
 

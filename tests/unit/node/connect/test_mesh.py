@@ -39,7 +39,7 @@ class Server:
 
     async def call(self, _, request, *, timeout_s):
         if self.is_away:
-            raise Unavailable("no server answers")
+            raise Unavailable("no server responds")
         if request.min_query_index:
             await asyncio.Event().wait()
         return MeshTrustResponse(index=6)

@@ -149,8 +149,8 @@ async def test_a_broken_plugin_has_no_devices_and_harms_no_other(data_dir, monke
             released.set()
     for words in (
         "'fails': the library is missing",
-        "'hangs' did not answer within 0.5 s",
-        "'blocks' did not answer within 0.5 s",
+        "'hangs' did not respond within 0.5 s",
+        "'blocks' did not respond within 0.5 s",
         "'exits': it failed with SystemExit: 3",
         "'cancels': it failed with CancelledError",
         "'mistyped' sent a malformed response: Expected `str`, got `int`",

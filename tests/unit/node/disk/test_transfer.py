@@ -147,7 +147,7 @@ async def test_the_old_node_gives_the_data_after_the_end_and_keeps_it_for_a_whil
         read = partial(call_node, agent, "Allocations.ReadDisk")
         alloc = server.place(MIGRATING)
         await server.status(alloc, "running")
-        with pytest.raises(Unavailable, match="not ended"):
+        with pytest.raises(Unavailable, match="not terminated"):
             await read(ReadDiskRequest(id=alloc))
         server.stop(alloc)
         await until(lambda: agent.runners[alloc].done.is_set() and agent._reporter.is_told(alloc))

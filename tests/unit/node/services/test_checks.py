@@ -116,7 +116,7 @@ async def answer(reply, **facts):
 async def test_a_status_below_400_is_good_and_the_beginning_of_the_answer_is_kept(code, good):
     result = await answer(b"HTTP/1.1 %d X\r\nContent-Length: 5000\r\n\r\n%s" % (code, b"x" * 5000))
     assert (result.good, result.code) == (good, code)
-    assert result.output == ("the answer was 200" if code == 200 else "x" * 3072)
+    assert result.output == ("the response status was 200" if code == 200 else "x" * 3072)
 
 
 @pytest.mark.parametrize("reply", [b"", b"nonsense\r\n\r\n", b"HTTP/1.1 "])

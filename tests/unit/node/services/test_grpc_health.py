@@ -76,7 +76,7 @@ def run(port, **facts):
         ("other", "NOT_FOUND: unknown service"),
         ("huge", "larger than"),
         ("junk", "cannot be read"),
-        ("hang", "no answer within"),
+        ("hang", "no response within"),
     ],
 )
 async def test_only_a_serving_service_passes(service, words):

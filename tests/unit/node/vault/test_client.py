@@ -84,13 +84,13 @@ async def test_a_standby_redirects_with_the_token_and_never_away_from_tls(tmp_pa
     ("facts", "words", "is_outage"),
     [
         ({"status": 503, "body": b'{"errors": ["Vault is sealed"]}'}, "Vault is sealed", True),
-        ({"status": 502, "body": b"<html>"}, "Vault answers 502", True),
-        ({"status": 429}, "Vault answers 429", True),
+        ({"status": 502, "body": b"<html>"}, "Vault returned 502", True),
+        ({"status": 429}, "Vault returned 429", True),
         ({"status": 404, "body": b'{"data": {"metadata": {"deletion_time": "now"}}}'}, "was deleted", False),
         ({"status": 307, "location": "/again"}, "more than 3 times", True),
         ({"body": b" " * answers.BYTES_MAX}, "more than 2097152 bytes", True),
         ({"body": b"\xff"}, "not valid HTTP", True),
-        ({"status": 0}, "has not answered", True),
+        ({"status": 0}, "has not responded", True),
     ],
 )
 async def test_a_failure_says_what_it_is(facts, words, is_outage, monkeypatch):

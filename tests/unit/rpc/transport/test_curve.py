@@ -206,7 +206,7 @@ async def test_a_heartbeat_that_has_waited_for_its_connection_is_no_reason_to_le
     cluster: ClusterSecrets, monkeypatch, waits: bool
 ) -> None:
     async def late(*arguments, **options):
-        raise DeadlineExceeded("no answer")
+        raise DeadlineExceeded("no response")
 
     counted = []
     monkeypatch.setattr(Failover, "should_switch_after_timeout", lambda self, now_s: counted.append(now_s))
@@ -272,7 +272,7 @@ async def test_a_server_that_comes_back_is_found_and_told(cluster: ClusterSecret
 
 async def test_nobody_there_is_said_within_the_deadline(cluster: ClusterSecrets) -> None:
     async with calling("127.0.0.1:1", credentials=cluster.credentials) as client:
-        with pytest.raises(Unavailable, match="nobody answers at tcp://127.0.0.1:1"):
+        with pytest.raises(Unavailable, match="nothing responds at tcp://127.0.0.1:1"):
             await asyncio.wait_for(ask(client, 0.5), 5)
 
 
@@ -428,7 +428,7 @@ async def test_commands_tell_a_wrong_key_from_nobody(cluster: ClusterSecrets, ke
     async with serving(derive((new_cluster_key(),))) as server:
         with pytest.raises(PermissionDenied, match="does not have the expected server key"):
             await asyncio.to_thread(call, server.listener.address, key_file=str(key_file))
-    with pytest.raises(Unavailable, match="no agent answers"):
+    with pytest.raises(Unavailable, match="no agent responds"):
         await asyncio.to_thread(call, "127.0.0.1:1", key_file=str(key_file))
     os.chmod(key_file, 0o644)
     with pytest.raises(InvalidInput, match="chmod 600"):
@@ -564,14 +564,14 @@ async def test_a_server_that_dies_in_the_handshake_is_not_taken_for_one_with_oth
         return "tcp://{}:{}".format(*server.sockets[0].getsockname())
 
     server = await asyncio.start_server(dies, "127.0.0.1", 0)
-    with pytest.raises(Unavailable, match="no agent answers"):
+    with pytest.raises(Unavailable, match="no agent responds"):
         await asyncio.to_thread(Connection.open, address(), environment={}, key_file=str(key_file))
 
     server = await asyncio.start_server(dies, "127.0.0.1", 0)
     client = Client(parse_address(address()), credentials=operator_credentials(str(key_file)), ready_s=0.05)
     await client.start()
     async with asyncio.timeout(30):
-        while "nobody answers" not in caplog.text:
+        while "nothing responds" not in caplog.text:
             await asyncio.sleep(0.01)
     await client.close()
     assert "broke off" in caplog.text and "server key" not in caplog.text

@@ -82,7 +82,7 @@ async def test_a_token_replaces_the_rights_of_the_key(guarded):
     for role in (Role.LOCAL, Role.OPERATOR):
         await ask(guarded, api.NODE_LIST, "", Caller(role))
         with pytest.raises(
-            PermissionDenied, match='needs the rule node { policy = "read" }; the token .read. '
+            PermissionDenied, match='needs the rule node { policy = "read" }, which the token .read. '
         ):
             await ask(guarded, api.NODE_LIST, reader, Caller(role))
     for role in (Role.READER, Role.NODE, Role.HTTP):
@@ -98,7 +98,7 @@ async def test_without_a_token_http_has_the_anonymous_policy(guarded):
     for how in ({"caller": Caller(Role.HTTP)}, passed_on, {}):
         await ask(guarded, api.STATUS_LEADER, **how)
         with pytest.raises(
-            PermissionDenied, match="read-job in namespace 'default'; a request without a token"
+            PermissionDenied, match="read-job in namespace 'default', which a request without a token"
         ):
             await ask(guarded, api.SERVICE_LIST, **how)
     await put_policy(guarded, "anonymous", READ)
@@ -191,7 +191,7 @@ async def test_streams_and_blocking_queries_end_with_the_right(guarded, end, is_
     elif end == "policy":
         await put_policy(guarded, "read", 'node { policy = "read" }')
     with pytest.raises(
-        PermissionDenied, match={"deleted": "not found", "expired": "expired", "policy": "lacks"}[end]
+        PermissionDenied, match={"deleted": "not found", "expired": "expired", "policy": "does not have"}[end]
     ):
         await asyncio.wait_for(ours, 3.5 if end == "expired" else 0.01)
     assert not theirs.done()
@@ -302,7 +302,7 @@ async def test_the_identity_of_a_task_is_a_token(guarded):
     after = await in_a_template("common/key")
     assert after[0] > before[0] and after[1] == 1, "a waiting template learns of the policy"
     await guarded.report(node, alloc, ClientStatus.COMPLETE)
-    with pytest.raises(PermissionDenied, match="has ended"):
+    with pytest.raises(PermissionDenied, match="has terminated"):
         await ask(guarded, api.SERVICE_LIST, own)
 
 

@@ -65,7 +65,7 @@ async def test_local_work_goes_on_while_the_authoritative_region_is_away(network
     await ask(west, api.JOB_REGISTER, token, namespace="shop", job=make_job())
     await ask(west, api.JOB_LIST, await new_token(west, "shop"), namespace="shop")
     with pytest.raises(
-        Unavailable, match="written in the authoritative region; region 'home' does not answer"
+        Unavailable, match="written in the authoritative region; region 'home' does not respond"
     ):
         await put_policy(west, "new", everything_in("x"))
     await put_policy(home, "shop", 'node { policy = "read" }')

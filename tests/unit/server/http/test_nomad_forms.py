@@ -30,7 +30,7 @@ async def test_a_leader_without_an_rpc_port_has_an_address(kit):
 
 async def test_a_join_federates_a_server_of_another_region(kit):
     async def own_region(addresses):
-        return {"near:1": "", "far:1": f"{IN_OTHER_REGION} 'eu'", "down:1": "no answer"}
+        return {"near:1": "", "far:1": f"{IN_OTHER_REGION} 'eu'", "down:1": "no response"}
 
     async def all_regions(addresses):
         return dict.fromkeys(addresses, "")
@@ -38,7 +38,7 @@ async def test_a_join_federates_a_server_of_another_region(kit):
     pools = GossipEndpoints(SimpleNamespace(join=own_region), SimpleNamespace(join=all_regions))
     kit.dispatcher._handlers[api.SERVER_JOIN.name] = pools.join
     answer = await kit.http.put("/v1/agent/join?address=near:1&address=far:1&address=down:1")
-    assert (answer["num_joined"], answer["warning"]) == (2, "down:1: no answer")
+    assert (answer["num_joined"], answer["warning"]) == (2, "down:1: no response")
     assert (await kit.call(api.SERVER_JOIN, api.ServerJoinRequest(addresses=("far:1",)))).joined == (
         "near:1",
     )

@@ -130,7 +130,7 @@ async def test_keys_are_cached_and_follow_a_rotation(kit, idp, monkeypatch):
     await asyncio.sleep(providers.FRESH_S)
     await login(kit, idp.sign())
     await asyncio.sleep(providers.USABLE_S)
-    with pytest.raises(Unavailable, match="no complete answer within 5 s"):
+    with pytest.raises(Unavailable, match="no complete response within 5 s"):
         await login(kit, idp.sign())
 
 

@@ -26,6 +26,6 @@ async def test_answers_have_limits(monkeypatch):
                 await web.fetch("keys", f"{site.url}/{path}", "")
             assert site.url not in str(caught.value)
         monkeypatch.setattr(web, "FETCH_S", 0.05)
-        with pytest.raises(Unavailable, match="no complete answer"):
+        with pytest.raises(Unavailable, match="no complete response"):
             await web.fetch("keys", f"{site.url}/silent", "")
         assert site.paths[:3] == ["/keys?a=b", "/moved", "/huge"]

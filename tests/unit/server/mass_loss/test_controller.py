@@ -150,7 +150,7 @@ async def test_an_operator_is_told_and_can_replace_all_at_once(
         ]
 
     await rack.lose(7)
-    await rack.kit.until("the words", lambda: told("mass loss of nodes: 7 of 10 have vanished"))
+    await rack.kit.until("the words", lambda: told("mass loss of nodes: 7 of 10 were lost"))
     await rack.share(0)
     await rack.kit.until("all replacements", lambda: rack.replaced() == 7)
     await rack.kit.until("the end", lambda: told("0 reconnected, and the allocations of 4 were replaced"))

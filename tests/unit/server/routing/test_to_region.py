@@ -92,7 +92,7 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     there[0].is_cut = True
     await until("the loss of their leader", lambda: there[1].log.last_contact_s > LOST_S)
     # the other server of that region cannot write alone, and says so
-    with pytest.raises(Unavailable, match="region 'west' does not answer: w2: no leader"):
+    with pytest.raises(Unavailable, match="region 'west' does not respond: w2: no leader"):
         await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("x"), region="west"))
     there[1].is_cut = True
     with pytest.raises(Unavailable, match="all of its servers have failed"):

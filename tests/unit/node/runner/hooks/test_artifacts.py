@@ -32,7 +32,7 @@ async def test_a_server_that_fails_once_costs_one_restart_and_its_delay(tmp_path
         found = await server.status(alloc, "running")
         assert (agent.config.alloc_path / alloc / "web/local/flaky").read_text() == "good"
         assert events(server, alloc, "Failed Artifact Download") == [
-            f"{web.url}/flaky answered 500 Internal Server Error"
+            f"{web.url}/flaky returned 500 Internal Server Error"
         ]
         assert events(server, alloc, "Downloading Artifacts") == ["Downloading flaky"] * 2
         assert found.task_states["web"].restarts == 1
@@ -46,7 +46,7 @@ async def test_a_task_without_its_artifact_fails_as_its_restart_policy_says(tmp_
         alloc = server.place(job)
         await server.status(alloc, "failed")
         assert events(server, alloc, "Failed Artifact Download") == [
-            f"{web.url}/nosuch answered 404 Not Found"
+            f"{web.url}/nosuch returned 404 Not Found"
         ]
 
 

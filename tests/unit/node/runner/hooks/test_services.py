@@ -307,7 +307,7 @@ async def test_an_endpoint_that_does_not_answer_fails_in_time(tmp_path):
     )
     async with placed(tmp_path, job, port=port) as (server, agent, alloc):
         await until(lambda: server.services.get(alloc) and server.services[alloc][0].status == Health.FAILING)
-        assert "no answer within 0.1 s" in agent.runners[alloc].checks.why_not()
+        assert "no response within 0.1 s" in agent.runners[alloc].checks.why_not()
     listener.close()
 
 
@@ -404,7 +404,7 @@ async def test_what_cannot_be_sent_in_a_path_is_encoded_once(web):
         ({"exit_code": 0}, Health.PASSING, "exit code 0"),
         ({"exit_code": 1, "stdout_string": "x" * 5000 + "end"}, Health.WARNING, "x" * 4093 + "end"),
         ({"exit_code": 2}, Health.FAILING, "exit code 2"),
-        ({"run_for": "1h"}, Health.FAILING, "the script did not end within 0.05 s"),
+        ({"run_for": "1h"}, Health.FAILING, "the script did not finish within 0.05 s"),
     ],
     ids=["passes", "warns", "fails", "hangs"],
 )

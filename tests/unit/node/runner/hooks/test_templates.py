@@ -98,7 +98,7 @@ async def test_a_healthy_task_outlives_bad_data_and_servers_that_are_away(tmp_pa
         assert told.startswith("The previously rendered files are kept") and "hunter2" not in told
         server.away = True
         server.changed.notify()
-        await until(lambda: "no server answers" in caplog.text)
+        await until(lambda: "no server responds" in caplog.text)
         server.away = False
         server.write("nomad/jobs/job", word="4")
         await until(lambda: (folder / "local/file").read_text() == "4")
