@@ -39,7 +39,8 @@ def test_a_restart_is_said_with_its_cause_and_when_the_task_starts_again() -> No
     told = msgspec.structs.replace(state, events=(*state.events, again))
     alloc = msgspec.structs.replace(ended, task_states={"server": told})
     assert [line.text for line in watch.step([alloc])] == [
-        'Task "server" of allocation "8a1f0000" has ended: Exit Code: 3. Restart within policy; starts again in 17s',
+        'Task "server" of allocation "8a1f0000" has terminated: Exit Code: 3. Restart within policy; '
+        "starts again in 17s",
         "  | no such table",
     ]
     assert watch.step([alloc]) == []
@@ -93,8 +94,8 @@ def test_placement_failures_are_explained() -> None:
         '      * Constraint "${attr.cpu.arch} = arm64": 2 nodes excluded by filter',
         "      * Resources exhausted on 1 node",
         '      * Dimension "memory" exhausted on 1 node',
-        "      * Nearest miss: node node-1, which lacks memory: has 100 MB, needs 900 MB",
-        "      * It would be placed if: memory were at most 100 MB",
+        "      * Closest match: node node-1: memory: has 100 MB, needs 900 MB",
+        "      * Suggestion: memory were at most 100 MB",
         'Evaluation "77aa0000" waiting for additional capacity to place the remainder',
     ]
 

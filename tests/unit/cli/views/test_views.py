@@ -244,7 +244,7 @@ def test_nodes() -> None:
     node = Node(
         id=NODE,
         drivers={
-            "docker": DriverInfo(health_description="no engine answers at /var/run/docker.sock"),
+            "docker": DriverInfo(health_description="no engine responds at /var/run/docker.sock"),
             "raw_exec": DriverInfo(detected=True, healthy=True),
         },
         node_resources=NodeResources(cpu_shares=4000, memory_mb=8000, disk_mb=90000),
@@ -252,7 +252,7 @@ def test_nodes() -> None:
     )
     assert render(nodes.drivers(node)) == [
         "Driver    Detected  Healthy  Message",
-        "docker    false     false    no engine answers at /var/run/docker.sock",
+        "docker    false     false    no engine responds at /var/run/docker.sock",
         "raw_exec  true      true     <none>",
     ]
     assert render(nodes.node_events(node, zone=UTC))[1] == "2026-01-02T03:04:05Z  Cluster    registered"
@@ -277,7 +277,7 @@ def test_why() -> None:
                 missing=1,
                 lines=(
                     "memory: 2 of 2 nodes have less than 900 MB free",
-                    "It would be placed if: memory <= 100 MB",
+                    "Suggestion: memory <= 100 MB",
                 ),
             ),
         ),
@@ -288,7 +288,7 @@ def test_why() -> None:
         "",
         'Group "front": 2 of 3 running, 1 missing',
         "  memory: 2 of 2 nodes have less than 900 MB free",
-        "  It would be placed if: memory <= 100 MB",
+        "  Suggestion: memory <= 100 MB",
         "",
         "Evaluation 5f3a0000 is blocked until capacity becomes available.",
     ]
