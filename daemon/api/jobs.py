@@ -169,6 +169,7 @@ class JobScaleResponse(Answer, frozen=True, kw_only=True):
     eval_create_index: int = 0
     job_modify_index: int = 0
     version: int = 0
+    warnings: tuple[str, ...] = ()
 
 
 class GroupScale(Wire, frozen=True, kw_only=True):

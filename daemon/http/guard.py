@@ -54,7 +54,11 @@ def _refusal(setup: HttpSetup, request: HTTPConnection) -> str:
     here, path = (request.scope.get("server") or ("", 0))[0], request.scope["path"]
     if path == METRICS:
         # the metrics have an address of their own, and no list of networks
-        return "" if setup.serves_metrics else "the agent's configuration does not enable metrics"
+        return (
+            ""
+            if setup.serves_metrics
+            else "the agent's configuration does not enable metrics; set telemetry.prometheus_metrics"
+        )
     if _is_from_task(request):
         return ""
     is_served = here == setup.address or (setup.has_loopback and here == "127.0.0.1")

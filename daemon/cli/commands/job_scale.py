@@ -49,6 +49,8 @@ def scale(
         count=int(words[-1]),
         message=message,
     )
+    for warning in answer.warnings:
+        session.console.warn(warning)
     report = [
         f"Job scale successful; version {answer.version}",
         f"Evaluation ID: {answer.eval_id or '<none>'}",

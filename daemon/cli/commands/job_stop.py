@@ -58,7 +58,7 @@ def stop(
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
     answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
     if detach:
-        session.console.line(f"Evaluation ID: {answer.eval_id}")
+        session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
     follower = follow.Follower(session, stub.namespace, verbose=verbose)
     if answer.eval_id:

@@ -35,7 +35,7 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
     moves = DrainMoves(session, node.id)
     while True:
         found = follower.changed(NODE_GET, id=node.id).node
-        follower.say(watch.step(found, _allocs(session, node.id), time.time_ns()))
+        follower.say(watch.step(found, allocs := _allocs(session, node.id), time.time_ns()))
         follower.say([Line(each, info=True) for each in moves.news(found)])
         if not watch.drained:
             continue
@@ -44,7 +44,8 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
             return 1
         if watch.empty:
             if watch.outcome == "complete":
-                follower.say([Line(f'All allocations on node "{id_}" have stopped', info=True)])
+                rest = "" if all(each.client_terminal for each in allocs) else ", except those of system jobs"
+                follower.say([Line(f'All allocations on node "{id_}" have stopped{rest}', info=True)])
             return 0 if watch.outcome == "complete" else 1
         ended_s = time.monotonic() if ended_s is None else ended_s
         if time.monotonic() - ended_s > STOPPING_S:

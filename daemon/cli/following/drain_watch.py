@@ -51,6 +51,8 @@ class DrainWatch:
         lines = self._node(node, now_ns)
         lines += self._allocs(allocs)
         leaving = [alloc for alloc in allocs if not alloc.client_terminal]
+        if node.drain_strategy is not None and node.drain_strategy.ignore_system_jobs:
+            leaving = [alloc for alloc in leaving if alloc.job_type != "system"]
         if self.drained:
             # the drain does not stop everything: ignored system jobs stay, and after a cancelled drain all that still
             # runs
@@ -162,8 +164,9 @@ class DrainWatch:
             lines.append(
                 Line(
                     f"No other node can run {named} (`encamp job why {shlex.quote(next(iter(places)))}` says why): "
-                    "it keeps "
-                    "running here until another node has capacity, and is stopped at the deadline"
+                    "such allocations keep running here until they can be placed"
+                    + (", or until the deadline" if node.drain_strategy.force_deadline_ns else "")
+                    + ". Volumes move only with -move-volumes"
                 )
             )
         return lines
@@ -178,7 +181,7 @@ class DrainWatch:
 def deadline_words(strategy: DrainStrategy, now_ns: int) -> str:
     """The time that the drain still waits, in words."""
     if strategy.deadline_ns < 0:
-        return "all allocations are migrated now"
+        return "all allocations must stop immediately"
     if not strategy.force_deadline_ns:
         return "without deadline"
     left_s = (strategy.force_deadline_ns - now_ns) / NS_PER_S

@@ -7,12 +7,21 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
+from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable
+from daemon.model.errors import (
+    Conflict,
+    DeadlineExceeded,
+    EncampError,
+    NotFound,
+    NotLeader,
+    PermissionDenied,
+    Unavailable,
+)
 from daemon.model.node import Node
 from daemon.model.volume import BACKUP, MOVE, DynamicVolume
 
@@ -126,14 +135,17 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
     if lost(found.repository) != lost(known.repository):
         session.console.warn(lost(found.repository))
-    session.console.lines(_result(found))
+    node = short(found.volume.node_id)
+    with suppress(EncampError):  # the token may lack the right to read nodes
+        node += f" ({clean(session.call(NODE_GET, id=found.volume.node_id).node.name)})"
+    session.console.lines(_result(found, node))
     if known.companions:
         session.console.line(
             "The other volumes leave superseded copies too; `encamp volume list` shows them."
         )
 
 
-def _result(found: VolumeResponse) -> list[str]:
+def _result(found: VolumeResponse, node: str) -> list[str]:
     volume, operation = found.volume, found.volume.operation
     assert operation is not None
     snapshots = found.repository.snapshots if found.repository else {}
@@ -143,7 +155,7 @@ def _result(found: VolumeResponse) -> list[str]:
     taken = f" of {iso(snapshots[snapshot])}" if snapshot in snapshots else ""
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
     return [
-        f'Volume "{volume.name}" {done} node {short(volume.node_id)}, at {clean(volume.host_path)}.',
+        f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.',
         *(f"`encamp job status {clean(each)}` shows the job starting there." for each in operation.jobs),
         *(f"The earlier data stays until `encamp volume delete {each}`." for each in found.superseded[-1:]),
     ]

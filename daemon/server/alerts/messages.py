@@ -18,7 +18,7 @@ from daemon.state.state import State
 
 #: alerts of one kind and status that a message lists, and jobs that it explains.
 _LISTED, _EXPLAINED = 20, 5
-_LINES, _LINE_LENGTH = 6, 400
+_LINES, _LINE_LENGTH = 10, 400
 
 
 def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:

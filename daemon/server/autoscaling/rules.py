@@ -86,7 +86,7 @@ class Scaler:
         needed = count if abs(load - count) <= TOLERANCE * count else math.ceil(load)
         wanted, held = limits.clamped(needed), ""
         if wanted != needed:
-            held = f"that is its {'max' if needed > wanted else 'min'}"
+            held = f"the group has reached its {'max' if needed > wanted else 'min'}"
         if reason := facts.cannot_change or (facts.cannot_grow if wanted > count else ""):
             wanted, held = count, reason
         elif facts.incomplete and needed <= count:

@@ -19,6 +19,7 @@ from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import require_places
 from daemon.server.queries import blocking, find_job, listed, page
+from daemon.server.why.reasons import current_deployment
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
@@ -38,7 +39,7 @@ class ScalingEndpoints(Endpoints):
             raise InvalidInput(
                 f"the message and the metadata of a scaling event may have {EVENT_BYTES_MAX} bytes"
             )
-        evaluation = None
+        evaluation, failed = None, current_deployment(self._context.state, job)
         if request.count is not None:
             self._context.admit("the change of count", False)
             self._context.check_open("the change of count")
@@ -69,7 +70,12 @@ class ScalingEndpoints(Endpoints):
             )
         )
         result = changes.result_as(JobRegistered)
+        warning = (
+            f"the deployment of version {job.version} has failed, and the new count deploys its specification again; "
+            "`encamp job revert` goes back to a version that worked"
+        )
         return api.JobScaleResponse(
+            warnings=(warning,) if result.changed and failed is not None and not failed.active else (),
             index=changes.index,
             eval_id=result.eval_id,
             eval_create_index=changes.index if result.eval_id else 0,

@@ -118,11 +118,11 @@ class VolumeController(Controller):
     async def back_up(self, volume: DynamicVolume) -> int:
         """Begin a backup. Raises: InvalidInput, Conflict."""
         context = self._context
+        require_idle(context.state, volume)
         if volume.backup is None:
             raise InvalidInput(
                 f'volume "{volume.name}" has no backup block; `encamp help backups` shows how to add one'
             )
-        require_idle(context.state, volume)
         row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
         operation = VolumeOperation(
             id=context.ids.new(),

@@ -97,7 +97,7 @@ def require_idle(state: State, volume: DynamicVolume, *, needs_data: bool = True
         raise Conflict(f"{name} is {volume.status}; `encamp volume status {volume.id[:8]}` shows more")
     away = out_of_reach(state, volume)
     if why := (away if needs_data else "") or ("" if away else too_old(state.node(volume.node_id))):
-        raise Conflict(f"{name} cannot be used for this: {why}")
+        raise Conflict(f"{name} is unavailable: {why}")
 
 
 @dataclass

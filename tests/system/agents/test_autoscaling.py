@@ -41,7 +41,9 @@ def test_a_service_follows_its_requests_from_2_to_8_and_back_without_losing_one(
         wait_for("eight instances", lambda: serving(100) == 8, 120)
         print(f"eight instances serve after {time.monotonic() - began_s:.1f} s")
         load.next(600)
-        wait_for("the reason", lambda: "that is its max" in first.as_root("job", "why", "shop"), 60)
+        wait_for(
+            "the reason", lambda: "the group has reached its max" in first.as_root("job", "why", "shop"), 60
+        )
         load.pause_s = 3.0
         wait_for("two instances", lambda: serving(24) == 2, 240)
     events = json.loads(first.as_root("job", "scaling-events", "-json", "shop"))["Events"]["g"]

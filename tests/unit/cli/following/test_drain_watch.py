@@ -65,7 +65,7 @@ def test_what_has_nowhere_to_go_is_said_soon() -> None:
     assert (
         'No other node can run 1 of "web"' in line
         and "encamp job why web" in line
-        and "stopped at the" in line
+        and "until the deadline" in line
     )
     assert texts(watch, NODE, MARKED, after_s=6) == []
 
@@ -74,7 +74,9 @@ def test_a_change_of_the_drain_is_said_and_a_canceled_one_waits_for_nothing_it_l
     watch = DrainWatch()
     texts(watch, NODE, ALLOC)
     forced = msgspec.structs.replace(NODE, drain_strategy=DrainStrategy(deadline_ns=-1))
-    assert texts(watch, forced, ALLOC) == ['Node "3c9e0000" drain updated: all allocations are migrated now']
+    assert texts(watch, forced, ALLOC) == [
+        'Node "3c9e0000" drain updated: all allocations must stop immediately'
+    ]
     assert texts(watch, ended("canceled"), ALLOC) == ['The drain of node "3c9e0000" was canceled']
     assert watch.empty and watch.outcome == "canceled"
 
@@ -90,7 +92,7 @@ def test_many_changes_are_counted_not_listed() -> None:
     [
         (DRAIN, "the deadline is in 1m"),
         (DrainStrategy(), "without deadline"),
-        (DrainStrategy(deadline_ns=-1), "all allocations are migrated now"),
+        (DrainStrategy(deadline_ns=-1), "all allocations must stop immediately"),
         (DrainStrategy(deadline_ns=1, force_deadline_ns=NOW), "the deadline has passed"),
     ],
 )

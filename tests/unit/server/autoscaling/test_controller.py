@@ -72,7 +72,7 @@ async def test_decisions_are_events_and_make_no_versions(site):
     await site.run()
     assert [await site.load(2), await site.load(8), await site.load(12)] == [2, 8, 8]
     assert (await site.why()).endswith(
-        "calls for a count of 12; the count is held at 8, because that is its max"
+        "calls for a count of 12; the count is held at 8, because the group has reached its max"
     )
     assert await site.load(1, 10) == 8 and "down_after" in await site.why()
     assert await site.load(1, 20) == 2 == len(site.kit.live("web"))

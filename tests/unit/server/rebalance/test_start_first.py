@@ -67,6 +67,8 @@ async def test_a_failed_deployment_keeps_the_old_allocation(site, auto_revert):
     await site.passes(1, healthy=False)
     await site.passes()
     assert ids(site) == [old.id]
+    scaled = await site.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", count=2))
+    assert bool(scaled.warnings) != auto_revert
 
 
 async def test_a_drain_waits_for_an_unhealthy_replacement_and_can_be_canceled(site):
