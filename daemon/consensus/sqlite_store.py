@@ -44,6 +44,8 @@ from plugins.private import private_database, private_directory
 
 #: after about this many appended bytes, a checkpoint copies the write-ahead file into the database.
 CHECKPOINT_BYTES = 16 << 20
+#: a transaction appends whole pages, however small its entries are.
+_TRANSACTION_BYTES = 12 << 10
 _ADVICE = (
     "Nothing was changed. Restore the directory from a backup; or, if other servers of the cluster are alive, "
     "move it away and let this server join as a new one."
@@ -242,7 +244,7 @@ class SqliteStore:
             self.hard_state = hard_state
         self.cluster_id = cluster_id or self.cluster_id
         self._remember(self.last_index)
-        self._unfolded_bytes += sum(len(entry.data) + 64 for entry in entries)
+        self._unfolded_bytes += _TRANSACTION_BYTES + sum(len(entry.data) + 64 for entry in entries)
         if self._unfolded_bytes >= CHECKPOINT_BYTES:
             self._checkpoint()
 

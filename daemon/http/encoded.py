@@ -25,12 +25,16 @@ class EncodedCache:
         self._kept: dict[object, tuple[tuple[Any, ...], msgspec.Raw]] = {}
         self._bytes = 0
 
-    def json(self, key: object, *arguments: Any) -> msgspec.Raw:
+    def encode(self, *arguments: Any) -> msgspec.Raw:
         """The JSON of `view(*arguments)`."""
+        return msgspec.Raw(msgspec.json.encode(self._view(*arguments)))
+
+    def json(self, key: object, *arguments: Any) -> msgspec.Raw:
+        """Like `encode`, with the cache."""
         kept = self._kept.get(key)
         if kept is not None and kept[0] == arguments:
             return kept[1]
-        text = msgspec.Raw(msgspec.json.encode(self._view(*arguments)))
+        text = self.encode(*arguments)
         self._bytes += len(text) - (len(kept[1]) if kept else 0)
         if self._bytes > BYTES_MAX:
             self._kept, self._bytes = {}, len(text)

@@ -7,6 +7,7 @@ a record without a directory; the next collection removes it.
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import sqlite3
 from collections.abc import Callable
@@ -22,6 +23,8 @@ from daemon.node.runner.records import AllocPhase
 from daemon.node.store import NodeStore
 
 log = logging.getLogger("encamp.node")
+#: a runner has reference cycles. By its own thresholds, Python would keep over a thousand removed ones in memory.
+_UNCOLLECTED_MAX = 200
 
 
 class Collector:
@@ -50,6 +53,7 @@ class Collector:
         self._vanished: dict[str, None] = {}
         #: allocations whose directory is removed, and whose record is still in the local state.
         self._unforgotten: dict[str, None] = {}
+        self._uncollected = 0
 
     def wake(self) -> None:
         """Check soon whether anything must be collected."""
@@ -70,6 +74,9 @@ class Collector:
             self._woken.clear()
             await self._collect_vanished()
             await self.collect_needed()
+            if self._uncollected > max(_UNCOLLECTED_MAX, len(self._runners)):
+                self._uncollected = 0
+                gc.collect()
 
     def _ended(self) -> list[Ended]:
         # a replacement that has not started yet may still take over the data of its predecessor
@@ -151,6 +158,7 @@ class Collector:
             return 0
         for alloc_id in removed:
             self._runners.pop(alloc_id, None)
+        self._uncollected += len(removed)
         # if a full disk prevents the removal of a record, the next collection tries it again
         self._unforgotten.update(dict.fromkeys(removed))
         gone = list(self._unforgotten)

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
@@ -10,7 +14,8 @@ from daemon.model.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
-from daemon.scheduler.reconcile.decision import MIGRATING, GroupDecision, Stop
+from daemon.scheduler.place_group import Placed
+from daemon.scheduler.reconcile.decision import MIGRATING, UPDATED, GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.reconciler import Reconciler
 
 
@@ -63,12 +68,15 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         member = deployments.member(group.name, new_id)
         outcome.in_place.extend(in_place(input_.job, alloc, member) for alloc in decision.in_place)
         outcome.queued[group.name] = 0
-        for base, older in decision.split_by_version():
-            if (old_group := base.group(group.name)) is not None:
-                outcome.add(group.name, placer.of_version(base).place(old_group, older))
+        for each in _place_older(placer, decision):
+            outcome.add(group.name, each)
         placer.plan.deployment_id = member
         placed = placer.place(group, decision)
         outcome.add(group.name, placed)
+        if member and placed.unreplaced:
+            for each in _place_older(placer, _as_they_were(input_, group.name, placed.unreplaced)):
+                # they stay queued for the newest version, whose blocked evaluation will update them
+                outcome.add(group.name, replace(each, failed=0, metric=None))
         # a new allocation that finds no room must not use up the max_parallel of the update
         if spare := decision.spare[: min(placed.failed, len(decision.fresh))]:
             outcome.add(group.name, placer.place(group, GroupDecision(group.name, destructive=spare)))
@@ -76,6 +84,25 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         placer.plan.working.close()
     preemption = placer.preemption if placer is not None else None
     return outcome.attempt(preemption.wanted if preemption is not None else ())
+
+
+def _place_older(placer: Placer, decision: GroupDecision) -> Iterator[Placed]:
+    for version, older in decision.split_by_version():
+        if (group := version.group(decision.name)) is not None:
+            yield placer.of_version(version).place(group, older)
+
+
+def _as_they_were(input_: EvalInput, name: str, requests: list[Replace]) -> GroupDecision:
+    """If the version of a deployment fits nowhere, drained and lost allocations are replaced with their own."""
+    versions = {each.version: each for each in input_.old_jobs}
+    return GroupDecision(
+        name,
+        replacements=[
+            replace(each, version=versions.get(each.previous.job_version))
+            for each in requests
+            if each.description != UPDATED and not each.reschedule
+        ],
+    )
 
 
 def _annotation(decision: GroupDecision) -> GroupAnnotation:

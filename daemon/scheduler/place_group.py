@@ -42,6 +42,8 @@ class Placed(msgspec.Struct):
     #: how many allocations of other jobs end to make room.
     evicted: int = 0
     failed: int = 0
+    #: those of the failed ones that have a predecessor.
+    unreplaced: list[Replace] = []
     #: how many of the failed ones the quota has refused, and why.
     over_quota: int = 0
     quota_lacks: tuple[str, ...] = ()
@@ -95,6 +97,7 @@ class GroupPlacer(GroupContext):
         if self.replace_at(request, -1):
             return
         self.fail()
+        self.placed.unreplaced.append(request)
         if request.reschedule:
             previous = request.previous
             tracker = reschedule.tracker_without_placement(previous)

@@ -234,6 +234,11 @@ class State:
 
     # jobs ----------------------------------------------------------------------------------------------
 
+    @property
+    def job_count(self) -> int:
+        """How many jobs there are, including launches."""
+        return len(self._tables.jobs)
+
     def job(self, namespace: str, job_id: str) -> Job | None:
         """The latest version of a job."""
         return self._tables.jobs.get((namespace, job_id))

@@ -1,15 +1,17 @@
 """`apply -watch -heal`: makes the cluster match a commit again. It removes nothing, and repeats no batch job.
 
-Theory: a job that the servers have reverted differs from its file for a good reason. The record remembers it, because
-a later `job scale` or `job stop` would hide the revert.
+Theory: a job that was reverted after a failure differs from its file for a good reason. The record remembers it,
+because a later `job scale` or `job stop` would hide the revert.
 """
 
 from __future__ import annotations
 
+from daemon.api.deployments import DEPLOYMENT_LIST
 from daemon.api.rollouts import ROLLOUT_GET
 from daemon.cli.apply.changes import Change, Run
-from daemon.cli.apply.resources import DeclaredJob, stored
+from daemon.cli.apply.resources import DeclaredJob, Key, stored
 from daemon.cli.session import Session
+from daemon.model.job import Job
 from daemon.model.rollout import Phase
 
 
@@ -58,9 +60,18 @@ def _phases(session: Session, job: DeclaredJob) -> set[Phase]:
             session.call(ROLLOUT_GET, id=key.name, **key.at(session)).rollout if job.job.multiregion else None
         )
         phases |= {row.phase} if row else set()
-        if now is not None and now.reverts_to >= 0 and not now.submitted_by:
+        if (
+            now is not None
+            and now.reverts_to >= 0
+            and (not now.submitted_by or _follows_a_failure(session, key, now))
+        ):
             phases.add(Phase.FAILED)
         elif row is None or (now is not None and now.job_modify_index > row.modify_index):
             is_by_hand = True
     # a failure before that change is in the record, unless the file has been corrected since
     return phases - {Phase.FAILED} if is_by_hand else phases
+
+
+def _follows_a_failure(session: Session, key: Key, job: Job) -> bool:
+    failed = session.call(DEPLOYMENT_LIST, job=key.name, status="failed", **key.at(session)).deployments
+    return any(each.job_version == job.version - 1 for each in failed)

@@ -50,7 +50,11 @@ async def listed_jobs(exchange: Exchange, operation: Operation[Any, Any], **fiel
     if exchange.flag("meta") or exchange.query.get("filter"):
         return await listed(exchange, operation, "whole", view=job_of, children=True, whole=True, **fields)
     stubs = await listed(exchange, operation, "jobs", children=True, **fields)
-    return await in_turns(stubs, lambda stub: _STUBS.json((stub.namespace, stub.id), stub))
+    # launches come and go, and would fill the cache
+    return await in_turns(
+        stubs,
+        lambda stub: _STUBS.encode(stub) if stub.parent_id else _STUBS.json((stub.namespace, stub.id), stub),
+    )
 
 
 @route(jobs.JOB_GET, missing=_NO_JOB)

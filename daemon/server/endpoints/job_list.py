@@ -30,7 +30,7 @@ from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
 _JOINT = " "
-#: number of jobs whose list entries are kept.
+#: number of jobs whose list entries are kept. At most half of the entries are of deleted jobs.
 SHOWN_MAX = 20_000
 
 
@@ -107,7 +107,7 @@ class JobListEndpoints:
         stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
         # that of a parent also has the counts of its children
         if not is_parent(job):
-            if len(self._shown) >= SHOWN_MAX:
+            if len(self._shown) >= min(SHOWN_MAX, 2 * self._context.state.job_count):
                 self._shown.clear()
             self._shown[key] = job, summary, health, stub
         return stub

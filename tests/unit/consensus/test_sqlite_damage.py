@@ -319,3 +319,8 @@ def test_half_written_snapshots_are_swept(tmp_path):
     store.open()
     store.close()
     assert not left.exists()
+
+
+def test_small_entries_do_not_let_the_write_ahead_file_grow(tmp_path, monkeypatch):
+    monkeypatch.setattr("daemon.consensus.sqlite_store.CHECKPOINT_BYTES", 1 << 17)
+    assert (filled(tmp_path / "log", count=200, per_batch=1) / "log.db-wal").stat().st_size < 1 << 18

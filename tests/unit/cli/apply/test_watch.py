@@ -159,3 +159,15 @@ def test_healing_repeats_no_batch_job_and_keeps_a_removal_due(repository, region
     assert 'Removed the job "old"' in poll()
     encamp("job", "stop", "-detach", "once")
     assert poll() == ""
+
+
+@pytest.mark.parametrize(("end", "said"), [("failed", "not healed"), ("", "Healing")])
+def test_healing_undoes_a_manual_revert_unless_the_deployment_had_failed(
+    repository, regions, encamp, end, said
+):
+    poll = repository.watcher(heals=True)
+    for text in (job_text("web"), job_text("web", 'priority = 60\nupdate { progress_deadline = "0s" }', end)):
+        repository.commit({"a/web.hcl": text})
+        poll(), regions.sleep(30)
+    assert encamp("job", "revert", "-detach", "web", "0").code == 0
+    assert said in poll()

@@ -173,3 +173,23 @@ async def test_what_a_drain_has_forced_out_returns_although_the_deployment_has_f
     await site.join(1)
     await site.passes()
     assert [each.job_version for each in site.live("web")] == [0]
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.parametrize("event", ["is drained", "is lost"])
+async def test_an_update_that_fits_nowhere_does_not_prevent_a_replacement(site, order, event):
+    await site.join(2)
+    await site.run(web())
+    await site.passes()
+    [old] = site.live("web")
+    await site.run(replace(web(101, order=order), datacenters=("new",)))
+    await site.passes()
+    if event == "is drained":
+        await site.drain(old.node_id, 10)
+    else:
+        del site.nodes[old.node_id]
+    await site.passes(40)
+    assert [(each.job_version, each.previous_allocation) for each in site.live("web")] == [(0, old.id)]
+    await site.node("new", datacenter="new", attributes={"encamp.feature_level": "4"})
+    await site.passes(8)
+    assert [each.job_version for each in site.live("web")] == [1] and site.state.job("default", "web").stable
