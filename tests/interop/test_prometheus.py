@@ -48,9 +48,10 @@ def test_all_metrics_are_scraped_and_the_alerts_are_evaluated(agent, start, tmp_
     agent.run("job", "run", "-detach", agent.job(service("huge", memory=10_000_000)))
 
     def missing():
-        # this agent has no sidecar, no loop that has failed, no TLS, and no failures or launches
+        # this agent has no sidecar, no route, no loop that has failed, no TLS, and no failures or launches
         absent = (
             "encamp_connect_",
+            "encamp_route_",
             "encamp_node_loop_failures_total",
             "encamp_certificate_",
             "encamp_job_la",

@@ -79,7 +79,8 @@ def members(folder, count):
         finally:
             # tasks inherit no environment, and outlive their agents
             allocs = [each.name for each in folder.glob("*/e/data/alloc/*")]
-            for process in psutil.process_iter():
+            # repeated, because a process may start a replacement for one that is killed before it
+            for process in (each for _ in range(3) for each in psutil.process_iter()):
                 with suppress(psutil.Error):
                     given = process.environ()
                     is_ours = given.get("MACHINES") == str(folder) or given.get("NOMAD_ALLOC_ID") in allocs
