@@ -14,9 +14,13 @@ Not here: running a driver.
 from __future__ import annotations
 
 import logging
+import re
+import sys
 from collections.abc import Collection
 from functools import cached_property
 from importlib import import_module
+from importlib.machinery import PathFinder
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -91,11 +95,13 @@ class PluginManager:
     @cached_property
     def _points(self) -> dict[str, EntryPoint]:
         """Found at the first use: the search would take a tenth of `job validate`, which mostly does not need it."""
-        return installed_points() if self._given is None else self._given
+        if self._given is not None:
+            return self._given
+        return installed_points() if _may_have_foreign() else {}
 
     def names(self) -> list[str]:
         """Names of all installed plugins, sorted. Imports nothing."""
-        return sorted(self._points)
+        return sorted({*self._points, *(BUILT_IN if self._given is None else ())})
 
     def foreign(self) -> dict[str, str]:
         """The installed plugins of third parties, with the values of their entry points."""
@@ -122,7 +128,7 @@ class PluginManager:
         except BaseException as error:
             if isinstance(error, (KeyboardInterrupt, MemoryError)):
                 raise
-            value = self._points[name].value
+            value = BUILT_IN[name] if is_built_in else self._points[name].value
             raise PluginError(
                 f"plugin {name!r} ({value}) cannot be imported: {type(error).__name__}: {error}"
             ) from error
@@ -196,7 +202,7 @@ class PluginManager:
     def load_all(self) -> dict[str, str]:
         """Load all installed plugins. A broken plugin is not fatal: it is logged and returned (name -> reason)."""
         # a built-in driver keeps its name, whatever others are called
-        for name in sorted(self._points, key=lambda name: (name not in BUILT_IN, name)):
+        for name in sorted(self.names(), key=lambda name: (name not in BUILT_IN, name)):
             if self._hosts is not None and name not in BUILT_IN:
                 continue
             try:
@@ -216,7 +222,7 @@ class PluginManager:
         from plugins.hosts.driver import hosted_driver
         from plugins.hosts.probe import hosted_fingerprinter
 
-        for name, problem in usurpers().items():
+        for name, problem in usurpers().items() if _may_have_foreign() else ():
             self.refused[name] = problem
             self.logger.error("%s", problem)
         for plugin_name, plugin in hosts.open(self.foreign()).items():
@@ -299,6 +305,21 @@ def _flat(lists: list[Any]) -> list[Any]:
             raise TypeError(f"a hook returned {type(item).__name__}, expected a list")
         found.extend(item)
     return found
+
+
+def _may_have_foreign() -> bool:
+    """False if no other package names our entry point group. That saves an agent the 2 MB of importlib.metadata."""
+    if any(hasattr(each, "find_distributions") for each in sys.meta_path if each is not PathFinder):
+        return True
+    try:
+        return any(Path(each).is_file() for each in sys.path) or any(
+            spec.ENTRY_POINT_GROUP.encode() in file.read_bytes()
+            for each in sys.path
+            for file in Path(each).glob("*-[iI][nN][fF][oO]/entry_points.txt")
+            if not re.match(r"encamp(-\d|\.egg-info)", file.parent.name)
+        )
+    except OSError:
+        return True
 
 
 def installed_points() -> dict[str, EntryPoint]:

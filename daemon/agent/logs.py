@@ -6,9 +6,7 @@ Secrets are never logged; ids and reasons are.
 from __future__ import annotations
 
 import logging
-import logging.handlers
 import sys
-import time
 from collections import deque
 from pathlib import Path
 
@@ -31,8 +29,6 @@ logging.addLevelName(logging.CRITICAL, "ERROR")
 
 #: log records kept for a monitor that starts now or reads slowly.
 RECENT_MAX = 512
-#: rotated files kept when the configuration sets no limit.
-KEPT_MAX = 10_000
 
 
 class TextFormatter(logging.Formatter):
@@ -93,26 +89,6 @@ class MonitorHandler(logging.Handler):
         return [(number, record) for number, record in list(self.records) if number > count]
 
 
-class LogFile(logging.handlers.RotatingFileHandler):
-    """Rotated by size and by age; `max_files` 0 keeps all."""
-
-    def __init__(self, path: Path, *, rotate_bytes: int, rotate_duration_s: float, max_files: int) -> None:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        super().__init__(path, maxBytes=rotate_bytes, backupCount=max_files or KEPT_MAX, encoding="utf-8")
-        self._duration_s = rotate_duration_s
-        self._opened_s = time.monotonic()
-
-    def shouldRollover(self, record: logging.LogRecord) -> int:
-        """True when the file is too large or too old."""
-        old = self._duration_s > 0 and time.monotonic() - self._opened_s > self._duration_s
-        return int(old or bool(super().shouldRollover(record)))
-
-    def doRollover(self) -> None:
-        """Start a new file."""
-        super().doRollover()
-        self._opened_s = time.monotonic()
-
-
 def log_path(settings: LogSettings) -> Path | None:
     """Path of the log file; None when the log goes to no file."""
     if not settings.file:
@@ -141,6 +117,8 @@ def set_up(settings: LogSettings) -> MonitorHandler:
     handlers: list[logging.Handler] = [logging.StreamHandler(sys.stdout)]
     path = log_path(settings)
     if path is not None:
+        from daemon.agent.log_file import LogFile
+
         handlers.append(
             LogFile(
                 path,

@@ -12,7 +12,6 @@ import asyncio
 import threading
 from collections.abc import Callable, Coroutine, Mapping
 
-from daemon.node.services.probe import run
 from daemon.node.services.probes import Probe, Result
 
 #: called in the agent's loop with the id of a check and its result.
@@ -82,6 +81,8 @@ class Prober:
             del self._running[alloc_id]
 
     async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult, run_script: RunScript) -> None:
+        from daemon.node.services.probe import run  # a node without checks needs no HTTP client
+
         assert self._agent_loop is not None
         starting_s = probe.start_period_s
         await asyncio.sleep((probe.start_interval_s or probe.interval_s) / 2)

@@ -18,7 +18,6 @@ from daemon.model.task_paths import place_of
 from daemon.model.template import Template
 from daemon.model.text import NotText, read_text
 from daemon.node.disk.layout import AllocLayout
-from daemon.template.constants import bytes_of
 from plugins.folder import Folder
 
 #: ids of a user and its group.
@@ -65,6 +64,8 @@ def write_file(
 
     Raises: InvalidInput, OSError.
     """
+    from daemon.template.constants import bytes_of
+
     parts = parts_of(layout, task, path)
     mine = (os.geteuid(), os.getegid())
     uid, gid = owner or mine
@@ -95,6 +96,8 @@ def exists(layout: AllocLayout, task: str, path: str) -> bool:
 
 def digest(text: str) -> str:
     """Identifies a text without revealing it."""
+    from daemon.template.constants import bytes_of
+
     return hashlib.sha256(bytes_of(text)).hexdigest()
 
 

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
@@ -238,6 +237,8 @@ class JobEndpoints:
     @handles(api.JOB_PLAN)
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
+        from daemon.jobspec.diff import annotate, diff_jobs
+
         job = self._admit(request, call)
         state = self._context.state
         before = state.job(job.namespace, job.id)
@@ -352,6 +353,8 @@ class JobEndpoints:
     @handles(api.JOB_VERSIONS)
     async def versions(self, request: api.IdQuery, call: Call) -> api.JobVersionsResponse:
         """All versions kept, newest first, with what each changed."""
+        from daemon.jobspec.diff import diff_jobs
+
         job: Job = call.target
         versions = tuple(self._context.state.job_versions(job.namespace, job.id))
         diffs = tuple(diff_jobs(older, newer) for newer, older in pairwise(versions))

@@ -7,14 +7,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import (
-    Encoding,
-    NoEncryption,
-    PrivateFormat,
-    load_der_private_key,
-)
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -26,12 +19,18 @@ _BITS, _EXPONENT = 2048, 65537
 
 def new_signing_key() -> tuple[bytes, str]:
     """A new key, and its public half for `jwks`. Takes a tenth of a second or more."""
+    from cryptography.hazmat.primitives.asymmetric import rsa
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
     key = rsa.generate_private_key(public_exponent=_EXPONENT, key_size=_BITS)
     number = key.public_key().public_numbers().n
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()), _number(number)
 
 
 def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
+    from cryptography.hazmat.primitives.asymmetric import padding, rsa
+    from cryptography.hazmat.primitives.serialization import load_der_private_key
+
     # the key is our own and was encrypted with authentication; to validate it takes 50 ms, and signing less than 2
     private = load_der_private_key(key, None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(private, rsa.RSAPrivateKey)

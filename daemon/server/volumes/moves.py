@@ -31,10 +31,7 @@ from daemon.model.volume import (
     VolumeOperation,
     bindings_in_force,
 )
-from daemon.scheduler.explain.nearest import Shortfall
 from daemon.scheduler.ids import Ids
-from daemon.scheduler.place import Placer
-from daemon.scheduler.usage import group_usage
 from daemon.server.job_kinds import is_system
 from daemon.server.volumes.placement import VolumesByNode, out_of_reach, too_old, why_not
 from daemon.state.state import State
@@ -238,6 +235,10 @@ class Planner:
 
     def _lacks(self, slots: Sequence[Slot]) -> Callable[[int], Iterator[str]]:
         """For a row of the fleet, why these allocations could not run there even with their volumes."""
+        from daemon.scheduler.explain.nearest import Shortfall
+        from daemon.scheduler.place import Placer  # only workers need it otherwise
+        from daemon.scheduler.usage import group_usage
+
         slots = [each for each in slots if each.index < each.group.count and not each.job.stop]
         shortfalls = []
         for slot in {(each.job.id, each.group.name): each for each in slots}.values():

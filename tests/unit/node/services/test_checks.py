@@ -171,7 +171,7 @@ async def test_a_check_is_first_run_after_half_its_interval_and_then_at_each(mon
 
     made = prober.Prober()
     made._agent_loop = asyncio.get_running_loop()
-    monkeypatch.setattr(prober, "run", run)
+    monkeypatch.setattr("daemon.node.services.probe.run", run)
     monkeypatch.setattr(prober, "asyncio", type("Clock", (), {"sleep": staticmethod(sleep)}))
     with pytest.raises(asyncio.CancelledError):
         await made._repeat("a", PROBE, lambda *found: results.append(found), None)
