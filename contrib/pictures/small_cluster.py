@@ -114,7 +114,7 @@ def _fill(cluster: LocalCluster, environment: dict[str, str]) -> None:
     )
     shop = _group("db", 1, 512, _FAIL) + _group("api", 2, 256, more=after("db"))
     job("checkout", shop + _group("front", 2, 256, more=after("api")))
-    wait_for("the canary", lambda: "promoted" in run("job why web"))
+    wait_for("the canary", lambda: "promotion" in run("job why web"))
 
 
 @contextmanager
