@@ -234,6 +234,9 @@ def test_protocols_options_and_statistics(machines):
                     await stream.send_message(word)
                     assert await stream.recv_message() == word
                 await stream.end()
+            transport = channel._protocol.connection._transport._ssl_protocol._transport
+        # the event loop ends before an orderly TLS shutdown would
+        transport.abort()
 
     for bridge in (False, True):
         run(node, routed("rpc", OWN_CA + 'protocol = "h2c"', app=grpc_app.__file__, bridge=bridge))

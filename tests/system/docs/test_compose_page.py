@@ -103,9 +103,9 @@ def test_files_secrets_names_and_the_check_of_an_image(agent, private_engine):
     agent.run("job", "run", "-detach", "-name", "a", file)
     wait_for(
         "the check",
-        lambda: "checks of first are failing" in agent.run("job", "why", "a").stdout,
+        lambda: "checks of a-first, first are failing" in agent.run("job", "why", "a").stdout,
         60,
-        agent.tail,
+        lambda: agent.run("job", "why", "a").stdout,
     )
     assert [each["TaskGroup"] for each in agent.allocs("a")] == ["first"]
     inside("first", "touch", "/tmp/ready")
