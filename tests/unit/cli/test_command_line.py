@@ -95,7 +95,7 @@ def test_the_version_is_an_option_too(encamp: Encamp, flag: str) -> None:
     assert result == encamp("version") and result.code == 0 and result.out.startswith("encamp v")
 
 
-@pytest.mark.parametrize("address", ["http://127.0.0.1:4646", "ipc://relative", "host:99999"])
+@pytest.mark.parametrize("address", ["ftp://host", "ipc://relative", "host:99999"])
 def test_bad_addresses(address: str, encamp: Encamp) -> None:
     result = encamp("status", "-address", address)
     assert result.code == 1 and address in result.err
