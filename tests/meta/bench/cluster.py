@@ -22,6 +22,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
 from daemon.config.settings import AclSettings, AgentConfig, Ports, ServerSettings
 from daemon.consensus.sockets import RaftSockets
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
@@ -47,7 +48,12 @@ def make_node(number: int, *, classes: int, cpu: int, memory_mb: int, disk_mb: i
         name=name,
         datacenter="dc1",
         node_class=f"class-{number % classes}",
-        attributes={"kernel.name": "linux", "cpu.arch": "amd64", "unique.hostname": name},
+        attributes={
+            "kernel.name": "linux",
+            "cpu.arch": "amd64",
+            "unique.hostname": name,
+            ATTRIBUTE: str(LEVEL),
+        },
         meta={"rack": f"r{number % 50}"},
         drivers={"mock_driver": DriverInfo(detected=True, healthy=True)},
         node_resources=NodeResources(

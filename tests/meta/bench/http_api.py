@@ -207,7 +207,8 @@ async def at_rest(port: int, process: subprocess.Popen, scale: float) -> Figure:
         total, agent = 0.0, psutil.Process(process.pid)
         for each in (agent, *agent.children(recursive=True)):
             with suppress(psutil.NoSuchProcess):
-                total += sum(each.cpu_times()[:2])
+                # with their ended children: idle workers exit during the measurement
+                total += sum(each.cpu_times()[:4])
         return total
 
     await asyncio.sleep(10 * scale)
