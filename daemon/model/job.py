@@ -425,7 +425,10 @@ class Job(Wire, frozen=True, kw_only=True):
     def group(self, name: str) -> TaskGroup | None:
         if len(self.task_groups) > _FEW:
             return _by_name(_Groups(self.task_groups)).get(name)
-        return next((group for group in self.task_groups if group.name == name), None)
+        for group in self.task_groups:
+            if group.name == name:
+                return group
+        return None
 
     def dependencies(self, group: TaskGroup) -> tuple[Dependency, ...]:
         """All that one of its groups waits for."""

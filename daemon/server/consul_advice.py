@@ -19,7 +19,9 @@ _SIGNS = re.compile(
 
 def consul_warnings(job: Job, nodes: Iterable[Node]) -> tuple[str, ...]:
     """What the job's submitter should know."""
-    sign = _SIGNS.search(msgspec.json.encode(job.task_groups).lower())
+    text = msgspec.json.encode(job.task_groups).lower()
+    # the regular expression is much slower than these searches
+    sign = _SIGNS.search(text) if b"consul" in text or b":8500" in text or b"fabiolb" in text else None
     offers = job.namespace != "default" and any(
         service.provider == "consul" for group in job.task_groups for service in group.all_services
     )

@@ -17,8 +17,10 @@ from daemon.state.changes import Changes
 
 
 class Controller(ABC):
-    """One for each leadership. `Leader` passes it every change, and runs it as a task."""
+    """One for each leadership. `Leader` passes it the changes, and runs it as a task."""
 
+    #: `observe` is called only for entries that change one of these topics of the state; empty: for all.
+    topics: tuple[str, ...] = ()
     #: how a pass that has failed is logged: "<failure>: <error>".
     log = logging.getLogger("encamp.server")
     failure = "a task of the leader failed and will be retried"
@@ -37,6 +39,11 @@ class Controller(ABC):
 
     def observe(self, changes: Changes) -> None:  # noqa: B027
         """Note what one log entry has changed."""
+
+    def observes(self, topics: tuple[str, ...]) -> bool:
+        """Whether `observe` has anything to do for an entry with these topics."""
+        is_concerned = not self.topics or not set(topics).isdisjoint(self.topics)
+        return is_concerned and type(self).observe is not Controller.observe
 
     @abstractmethod
     async def reconcile(self) -> float | None:

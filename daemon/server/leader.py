@@ -81,6 +81,8 @@ class Leader:
         self._context = context
         self._log = log_
         self._controllers: list[Controller] = []
+        #: the topics of an entry -> the controllers that observe one of them.
+        self._observers: dict[tuple[str, ...], list[Controller]] = {}
         add = self._add
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
@@ -132,13 +134,19 @@ class Leader:
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
-        for controller in self._controllers:
-            if changes.reset:
+        if changes.reset:
+            for controller in self._controllers:
                 controller.reset()
                 controller.wake()
-            else:
+        else:
+            for controller in self._observers_of(changes.tables):
                 controller.observe(changes)
         self.evaluation.observe(changes)
+
+    def _observers_of(self, topics: tuple[str, ...]) -> list[Controller]:
+        if topics not in self._observers:
+            self._observers[topics] = [each for each in self._controllers if each.observes(topics)]
+        return self._observers[topics]
 
     async def start(self, grace_s: float) -> None:
         """Read the state and start the services. Every node gets `grace_s` and one expiry time to find this server."""

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from itertools import product
 from pathlib import Path
 
 from daemon.node.disk.layout import AllocLayout
@@ -20,7 +19,7 @@ GIVEN, VAULT = "given", "vault"
 
 def _path(layout: AllocLayout, task: str, kind: str) -> Path:
     # a later directory may get the same inode, so the name has the allocation's id
-    return Path(memory_path(str(layout.task(task) / "private"), f"{layout.root.name}-{kind}"))
+    return Path(memory_path(f"{layout.root}/{task}/private", f"{layout.root.name}-{kind}"))
 
 
 def read(layout: AllocLayout, task: str, kind: str = GIVEN) -> bytes:
@@ -40,8 +39,10 @@ def write(layout: AllocLayout, task: str, data: bytes, kind: str = GIVEN) -> Non
 def forget(layout: AllocLayout) -> None:
     """Remove those of all tasks. Raises: OSError."""
     with suppress(FileNotFoundError), Folder.at(layout.root) as root:
-        for task, kind in product(root.names(), (GIVEN, VAULT)):
+        for task in root.names():
             with suppress(FileNotFoundError, NotADirectoryError):
-                path = _path(layout, task, kind)
-                with Folder.at(path.parent) as folder:
-                    os.unlink(path.name, dir_fd=folder.fd)
+                prefix = _path(layout, task, "")
+                with Folder.at(prefix.parent) as folder:
+                    for kind in (GIVEN, VAULT):
+                        with suppress(FileNotFoundError):
+                            os.unlink(prefix.name + kind, dir_fd=folder.fd)

@@ -19,7 +19,7 @@ from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import Job, TaskGroup
-from daemon.model.levels import ATTRIBUTE, OLDEST, Newer, newest
+from daemon.model.levels import ATTRIBUTE, LEVEL, OLDEST, Newer, newest
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.addresses import is_own, offering
 from daemon.scheduler.fit.operators import DISTINCT
@@ -93,7 +93,7 @@ def _location_checks(job: Job, fleet: Fleet) -> list[Check]:
 def feasibility_checks(job: Job, group: TaskGroup, fleet: Fleet) -> list[Check]:
     """All checks of the node itself except volumes, in the order in which they are reported."""
     checks = [_constraint(fleet, constraint) for constraint in _plain(job.constraints)]
-    needed = level_needed(job, group)
+    needed = _level_to_check(job, group, fleet)
     if needed.level > 1:
         mask = cached(fleet, ("level", needed.level), partial(_knowing, fleet, needed.level))
         checks.append(Check("version", f"agent too old for {needed.place}", mask, needed.place))
@@ -133,7 +133,7 @@ class Suited(NamedTuple):
 def suited(job: Job, group: TaskGroup, fleet: Fleet) -> Suited:
     """The result for a group without volumes. It is kept, and reused for groups that ask for the same."""
     key = (
-        level_needed(job, group),
+        _level_to_check(job, group, fleet),
         job.node_pool,
         job.datacenters,
         job.constraints,
@@ -156,6 +156,12 @@ def _suited(key: Hashable, job: Job, group: TaskGroup, fleet: Fleet) -> Suited:
 def rows_of(fleet: Fleet, mask: Mask) -> Ints | None:
     """The rows of a mask; None: every row that has capacity (a fleet that has grown also has unused rows)."""
     return None if (mask | (fleet.capacity[3] <= 0)).all() else np.flatnonzero(mask)
+
+
+def _level_to_check(job: Job, group: TaskGroup, fleet: Fleet) -> Newer:
+    """Outside an upgrade every node can run every job, so the job need not be searched for new settings."""
+    is_upgraded = cached(fleet, "upgraded", lambda: bool(_knowing(fleet, LEVEL)[fleet.alive].all()))
+    return OLDEST if is_upgraded else level_needed(job, group)
 
 
 def level_needed(job: Job, group: TaskGroup) -> Newer:

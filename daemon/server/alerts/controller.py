@@ -43,6 +43,7 @@ _SURVEY_S, _SURVEYED_NODES, _EXAMINE_S = 60.0, 200, 3.0
 class AlertController(Controller):
     """Decides what is sent; `Deliveries` sends it."""
 
+    topics = ("alerts",)
     log = logging.getLogger("encamp.alerts")
     failure = "queueing a notification failed and will be retried"
 

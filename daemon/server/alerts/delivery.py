@@ -35,6 +35,8 @@ _PROCESSES_MAX = 8
 class Deliveries(Controller):
     """Idle without notifiers."""
 
+    topics = ("alerts",)
+
     def __init__(
         self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
     ) -> None:

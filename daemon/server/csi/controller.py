@@ -30,6 +30,7 @@ Change = Callable[[VolumeRecords], VolumeRecords | None]
 class CSIController(Controller):
     """Releases and grants claims, and assigns the calls of controllers."""
 
+    topics = ("allocs", "csi", "nodes")
     log = logging.getLogger("encamp.csi")
     failure = "updating a CSI volume failed and will be retried"
 

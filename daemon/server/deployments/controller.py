@@ -58,6 +58,8 @@ EVAL_GAP_S = 1.0
 class DeploymentController(Controller):
     """Fails and promotes deployments, and asks for their evaluations."""
 
+    topics = ("allocs", "deployments")
+
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         #: deployments to check before the next tick.

@@ -100,8 +100,8 @@ class RouteController(Controller):
 
     def observe(self, changes: Changes) -> None:
         known = self._of_jobs
-        if changes.jobs:
-            claims = self._context.state.routes.claims
+        claims = self._context.state.routes.claims
+        if changes.jobs and (claims or known):
             keys = (each.key for pair in changes.jobs for each in pair if each is not None)
             self._stale_jobs.update(key for key in keys if key in claims or key in known)
         if known:

@@ -31,6 +31,7 @@ RELEASED_AT_ONCE = 64
 class MassLossController(Controller):
     """Holds lost nodes, and releases them at a steady rate."""
 
+    topics = ("nodes", "settings")
     failure = "replacing the allocations of lost nodes failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:

@@ -26,6 +26,7 @@ _CALL_S = 5.0
 class RolloutController(Controller):
     """Advances the open rollouts."""
 
+    topics = ("rollouts",)
     log = logging.getLogger("encamp.multiregion")
     failure = "advancing a multiregion deployment failed and will be retried"
 

@@ -37,6 +37,8 @@ SILENT_AT_ONCE = 64
 class HeartbeatController(Controller):
     """What only the leader knows about nodes."""
 
+    topics = ("nodes",)
+
     def __init__(
         self,
         context: ServerContext,

@@ -36,6 +36,7 @@ _REMEMBERED = 6
 class QuarantineController(Controller):
     """Counts failures, and quarantines and releases nodes."""
 
+    topics = ("allocs", "nodes", "settings")
     log = log
     failure = "updating the quarantine of nodes failed and will be retried"
     pause_s = 0.2

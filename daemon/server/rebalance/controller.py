@@ -23,6 +23,7 @@ STEP_S, AUTO_S = 0.5, 300.0
 class RebalanceController(Controller):
     """Advances the stored rebalance, and starts automatic ones."""
 
+    topics = ("rebalance",)
     log = logging.getLogger("encamp.rebalance")
     failure = "rebalancing failed and will be retried"
     pause_s = 0.1

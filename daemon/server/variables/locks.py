@@ -26,6 +26,8 @@ _RETRY_S = 5.0
 class Locks(Controller):
     """Releases locks that have expired."""
 
+    topics = ("variables",)
+
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         #: variable -> (id of its lock, when that ends).

@@ -30,6 +30,7 @@ _IDLE_S = 60.0
 class VolumeController(Controller):
     """Idle unless a volume has an operation or a schedule."""
 
+    topics = ("nodes", "volumes")
     log = log
     failure = "processing volume operations failed and will be retried"
     pause_s = 0.05

@@ -34,6 +34,7 @@ _RETRY_S = 300.0
 class StateBackups(Controller):
     """Idle unless a target has a `snapshot_interval`."""
 
+    topics = ("backup_targets", "variables", "volumes")
     log = log
     failure = "storing the state in a backup target failed and will be retried"
 
