@@ -20,7 +20,8 @@ from tests.meta.bench.beside import ask
 from tests.meta.bench.beside_agents import ENCAMP, SLEEP, Running, make_keys, running
 from tests.meta.bench.report import Figure
 
-SECONDS, ROUND_S, DISPATCHES, PERIODS = 3600, 5, 10, 6
+#: at this rate, the server compacts its log several times within the hour.
+SECONDS, ROUND_S, DISPATCHES, PERIODS = 3600, 1, 10, 6
 #: by default the servers keep history for hours.
 _AGES = ("job", "eval", "batch_eval", "deployment")
 _SETTINGS = 'job_gc_interval = "30s"\n' + "\n".join(f'{each}_gc_threshold = "2m"' for each in _AGES)
@@ -54,7 +55,8 @@ async def measure(agents: dict[str, Running], seconds: float) -> dict[str, list[
             for role, agent in agents.items():
                 samples[f"{role}.memory_mb"].append(agent.memory_mb())
                 samples[f"{role}.descriptors"].append(agent.descriptors())
-                samples[f"{role}.disk_mb"].append(disk_mb(agent.directory / "data"))
+                for name, size in disk_mb(agent.directory / "data").items():
+                    samples[f"{role}.{name}"].append(size)
         for name, values in samples.items():
             found[name].append(statistics.median(values))
         print({name: round(values[-1], 1) for name, values in found.items()}, flush=True)
@@ -83,10 +85,12 @@ async def one_round(number: int) -> None:
     assert await requests.dispatch_many(DISPATCHES, 120) < 120_000, "the cluster has stopped working"
 
 
-def disk_mb(top: Path) -> float:
-    blocks = 0
+def disk_mb(top: Path) -> dict[str, float]:
+    """The usage history has its own figure: it is meant to grow for 30 days, or up to its size limit."""
+    sizes = defaultdict(float)
     for folder, folders, files in os.walk(top):
         for name in (*folders, *files):
             with suppress(FileNotFoundError):
-                blocks += Path(folder, name).lstat().st_blocks
-    return blocks * 512 / 1e6
+                size = Path(folder, name).lstat().st_blocks * 512 / 1e6
+                sizes["usage_history_mb" if name.startswith("usage.db") else "disk_mb"] += size
+    return sizes
