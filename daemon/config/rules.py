@@ -354,7 +354,12 @@ def doubtful(config: AgentConfig, layers: Layers) -> tuple[str, ...]:
         for key in ("min_heartbeat_ttl", "heartbeat_grace")
         if getattr(config.server, f"{key}_s") < HEARTBEAT_MIN_S
     )
-    return (*http_warnings(config), *fractions, *hasty, *_ineffective(config, layers))
+    clouds = (
+        '"provider=..." in client.servers has no effect: there is no cloud discovery; list the addresses of the servers'
+        for each in config.client.servers
+        if "provider=" in each
+    )
+    return (*http_warnings(config), *fractions, *hasty, *clouds, *_ineffective(config, layers))
 
 
 def _ineffective(config: AgentConfig, layers: Layers) -> Iterator[str]:

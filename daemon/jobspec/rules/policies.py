@@ -157,6 +157,12 @@ def check_order(job: Job, group: TaskGroup, rules: UpdateStrategy | MigrateStrat
 def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: Report) -> None:
     one_of(report, "reconcile", disconnect.reconcile, _RECONCILE)
     report.need(disconnect.lost_after_ns >= 0, "lost_after", "lost_after cannot be negative")
+    for key in () if disconnect.lost_after_ns else ("replace", "reconcile"):
+        if getattr(disconnect, key) != getattr(DisconnectStrategy(), key):
+            message = (
+                f"{key} has no effect without lost_after: the allocations of a node that is down are replaced"
+            )
+            report.warn(key, message, "set lost_after to the time for which they may be unreachable")
     stop_ns = disconnect.stop_on_client_after_ns
     if stop_ns is None:
         return

@@ -135,7 +135,7 @@ class Planner:
         if away and not force:
             raise Conflict(
                 f'volume "{volume.name}" was not restored: {away}, and may have newer data. -force restores it on '
-                "another node, and the old copy is never used again"
+                "another node; the job may still run on the old copy until its node reconnects"
             )
         volumes, slots = together(self.state, volume)
         node = node or (None if away else self.state.node(volume.node_id))

@@ -597,3 +597,10 @@ def test_a_plugins_block_that_drops_a_key_of_an_earlier_file_causes_a_warning(tm
 def test_a_setting_that_another_makes_irrelevant_causes_a_warning(tmp_path, text):
     [warning] = load(text, tmp_path=tmp_path, dev=True).warnings
     assert "has no effect" in warning
+
+
+@pytest.mark.parametrize("text", ["servers = [%s]", "server_join { retry_join = [%s] }"])
+def test_cloud_discovery_of_servers_causes_a_warning_without_its_secrets(tmp_path, text):
+    entry = '"provider=aws secret_access_key=hidden"'
+    [warning] = load(f"client {{ {text % entry} }}", tmp_path=tmp_path, dev=True).warnings
+    assert "has no effect" in warning and "hidden" not in warning

@@ -98,6 +98,9 @@ def test_a_good_job_has_no_problems() -> None:
     [
         (DisconnectStrategy(reconcile="newest"), "reconcile"),
         (DisconnectStrategy(lost_after_ns=-1), "negative"),
+        (DisconnectStrategy(replace=False), "no effect without lost_after"),
+        (DisconnectStrategy(replace=False, stop_on_client_after_ns=1), "no effect without lost_after"),
+        (DisconnectStrategy(reconcile="keep_original"), "no effect without lost_after"),
         (DisconnectStrategy(lost_after_ns=1, stop_on_client_after_ns=1), "mutually exclusive"),
         (DisconnectStrategy(stop_on_client_after_ns=0), "greater than 0"),
     ],
