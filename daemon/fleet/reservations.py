@@ -12,7 +12,7 @@ from daemon.fleet.columns import Ints, true_rows, upright
 from daemon.fleet.deltas import amounts
 from daemon.fleet.holders import ports_of
 from daemon.fleet.units import units_of
-from daemon.model.alloc import AllocBlock
+from daemon.model.alloc import AllocBlock, picked
 from daemon.model.plan import Plan
 from daemon.model.resources import usage_of
 
@@ -42,8 +42,11 @@ def block_rows(block: AllocBlock, row_of: dict[str, int]) -> Ints:
 
 def node_rows_of(blocks: Sequence[AllocBlock], row_of: dict[str, int]) -> Ints:
     """Like `block_rows`, for several blocks, one after the other."""
-    nodes = chain.from_iterable([block.nodes for block in blocks])
-    return np.fromiter(map(row_of.get, nodes, repeat(-1)), dtype=np.int64)
+    nodes = list(chain.from_iterable([block.nodes for block in blocks]))
+    try:
+        return np.fromiter(picked(row_of, nodes), dtype=np.int64, count=len(nodes))
+    except KeyError:
+        return np.fromiter(map(row_of.get, nodes, repeat(-1)), dtype=np.int64)
 
 
 def block_positions(block: AllocBlock) -> Ints:

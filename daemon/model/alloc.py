@@ -6,7 +6,9 @@ changes on its own. An allocation refers to (job id, version) and never contains
 """
 
 from array import array
-from typing import ClassVar
+from collections.abc import Sequence
+from operator import itemgetter
+from typing import Any, ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
@@ -292,6 +294,11 @@ class AllocBlock(Wire, frozen=True, kw_only=True):
 
 def _u32(column: bytes, row: int) -> int:
     return int.from_bytes(column[4 * row : 4 * row + 4], "little")
+
+
+def picked(table: Any, keys: Sequence[Any]) -> tuple[Any, ...]:
+    """The values of a list or dict for these keys, in half the time of a comprehension."""
+    return itemgetter(*keys)(table) if len(keys) > 1 else tuple(table[key] for key in keys)
 
 
 def u32_column(values: list[int]) -> bytes:

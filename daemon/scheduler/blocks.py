@@ -7,7 +7,7 @@ import numpy as np
 
 from daemon.fleet.columns import Ints, true_rows
 from daemon.fleet.fleet import Fleet
-from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, PortColumn, u32_column
+from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, PortColumn, picked, u32_column
 from daemon.model.errors import InvariantBroken
 from daemon.model.resources import AllocatedPort, AllocatedShared, Port
 from daemon.scheduler.context import GroupContext
@@ -53,8 +53,8 @@ def block_of(at: GroupContext, rows: list[int], indexes: list[int], *, canary: b
         canary=canary,
         count=len(rows),
         ids=plan.ids.uuids(len(rows)),
-        nodes=tuple([fleet.ids[row] for row in nodes]),
-        node_names=tuple([fleet.names[row] for row in nodes]),
+        nodes=picked(fleet.ids, nodes),
+        node_names=picked(fleet.names, nodes),
         node_epochs=tuple(fleet.epochs[distinct].tolist()),
         node_rows=u32_column(positions),
         indexes=u32_column(indexes[: len(rows)]),

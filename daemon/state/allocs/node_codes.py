@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from daemon.model.alloc import picked
+
 #: epoch of a node that does not exist.
 GONE = -1
 
@@ -45,14 +47,14 @@ class NodeCodes:
         """Codes of the pairs. A new pair gets a new code."""
         # a node seldom changes its name, and comparing the names is cheaper than hashing the pairs
         with suppress(KeyError):
-            codes = list(map(self._latest.__getitem__, ids))
-            if tuple(map(self.names.__getitem__, codes)) == names:
+            codes = list(picked(self._latest, ids))
+            if picked(self.names, codes) == names:
                 return codes
         return [self._code(pair) for pair in zip(ids, names, strict=True)]
 
     def epochs_of(self, codes: list[int]) -> tuple[int, ...]:
         """Current epochs of the nodes that these codes mean; GONE where the node no longer exists."""
-        return tuple(map(self._epochs.__getitem__, codes))
+        return picked(self._epochs, codes)
 
     def load(self, ids: list[str], names: list[str]) -> None:
         """Append pairs from a snapshot, in order."""
