@@ -108,8 +108,8 @@ def sync(folder: Folder) -> None:
 
 def mount_of(folder: Folder) -> str:
     """The kernel's id of the mount that contains a directory."""
-    with open(f"/proc/self/fdinfo/{folder.fd}") as lines:
-        return next(line for line in lines if line.startswith("mnt_id:"))
+    with open(f"/proc/self/fdinfo/{folder.fd}", "rb", buffering=0) as file:
+        return next(line for line in file.read(4096).decode().splitlines() if line.startswith("mnt_id:"))
 
 
 def mounts_below(root: Path) -> list[Path]:

@@ -20,7 +20,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.exclusive import followed
+from daemon.node.runner.exclusive import exclusive, followed
 from daemon.node.runner.records import AllocRecord
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.store import Stored
@@ -95,7 +95,10 @@ class Allocations:
     def predecessors(self, placed: Placed) -> list[asyncio.Event]:
         """Events that must be set before the allocation may start."""
         alloc = placed.alloc
-        living = [runner for runner in self.runners.values() if not runner.done.is_set()]
+        living = (runner for runner in self.runners.values() if not runner.done.is_set())
+        if not (alloc.previous_allocation or exclusive(alloc)):
+            # only a namesake can precede it, and a node may have thousands of others
+            living = (runner for runner in living if runner.placed.alloc.name == alloc.name)
         ids = followed(
             alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
         )

@@ -62,7 +62,8 @@ def create(layout: Layout) -> list[str]:
 
 
 def _make_parent(path: str, version: int) -> None:
-    os.makedirs(path, exist_ok=True)
+    if not os.path.isdir(path):
+        os.makedirs(path, exist_ok=True)
     if version == 1:
         _fill_cpuset(path)
         return

@@ -156,7 +156,8 @@ class SupervisorClient:
 
     async def recover(self, task_id: str) -> TaskInfo:
         """Return the supervisor's data about a task. Raises: TaskNotFound."""
-        for task in await self.list():
+        # an older supervisor ignores `only`, and lists all tasks
+        for task in await self._keeper.here(self._list(only=task_id)):
             if task.id == task_id:
                 return task
         raise TaskNotFound(f"the supervisor of {self.directory} knows no task {task_id!r}")
@@ -165,10 +166,10 @@ class SupervisorClient:
         """Return all tasks, including ended ones that were not destroyed yet."""
         return await self._keeper.here(self._list())
 
-    async def _list(self) -> Sequence[TaskInfo]:
+    async def _list(self, only: str = "") -> Sequence[TaskInfo]:
         if not self._keeper.wanted.is_set():
             return []
-        return await list_tasks(lambda after: self._keeper.call("list", after=after))
+        return await list_tasks(lambda after: self._keeper.call("list", after=after, only=only))
 
     async def signal(self, task_id: str, number: int) -> None:
         """Send a signal to the main process. Raises: TaskNotFound when it is not running."""

@@ -10,6 +10,7 @@ Not here: waiting and reaping (server and client do that).
 from __future__ import annotations
 
 import os
+from functools import cache
 
 from plugins import syscalls
 
@@ -31,7 +32,7 @@ class Stat:
 def read_stat(pid: int) -> Stat | None:
     """Read /proc/PID/stat. None: there is no such process."""
     try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
+        with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:
             text = file.read()
     except OSError:
         return None
@@ -51,6 +52,7 @@ def all_stats() -> list[Stat]:
     return stats
 
 
+@cache
 def boot_id() -> str:
     """Return the id of this boot, which makes (pid, start time) unique across reboots."""
     with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:

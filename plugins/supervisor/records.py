@@ -25,16 +25,20 @@ if TYPE_CHECKING:
 
 STREAMS = ("stdout", "stderr")
 _ENVIRONMENT = "environment.json"
+_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
 def _replace(path: str, content: Any, durable: bool) -> None:
     """Replace a file; a reader sees either the old or the new content."""
     fd = os.open(path + ".new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    with open(fd, "w", encoding="utf-8") as file:
-        file.write(json.dumps(content, separators=(",", ":")))
-        file.flush()
+    try:
+        data = _encode(content).encode()
+        while data:
+            data = data[os.write(fd, data) :]
         if durable:
             os.fsync(fd)
+    finally:
+        os.close(fd)
     os.rename(path + ".new", path)
 
 

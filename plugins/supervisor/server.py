@@ -229,8 +229,9 @@ class Supervisor:
                         connection.send({"event": "reap", **task.info()})
 
     def _list(self, connection: Connection, message: Message, fds: list[int]) -> Message:
-        after = str(message.get("after", ""))
-        ids = sorted(task_id for task_id in self.tasks if task_id > after)
+        after, only = str(message.get("after", "")), str(message.get("only", ""))
+        wanted = self.tasks.keys() & {only} if only else self.tasks.keys()
+        ids = sorted(task_id for task_id in wanted if task_id > after)
         page = ids[: protocol.LIST_PAGE_COUNT]
         return {"tasks": [self.tasks[task_id].info() for task_id in page], "more": len(ids) > len(page)}
 

@@ -151,7 +151,7 @@ def _set_oom_score(score: int | None) -> None:
     """Set the score. Without one, drop the protection that the agent's service has and the supervisor has inherited."""
     path = "/proc/self/oom_score_adj"
     if score is None:
-        with open(path, "rb") as file:
+        with open(path, "rb", buffering=0) as file:
             if int(file.read()) >= 0:
                 return  # lowering a score may need privileges
     fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)

@@ -54,8 +54,10 @@ class StartMarks:
 
     def put(self, task_id: str, ends: int) -> None:
         """Mark the begin of a start. `ends`: how often the agent will have ended during this start, if it ends now."""
-        self._directory.mkdir(mode=0o700, exist_ok=True)
-        (self._directory / f"{key_of(task_id)}.json").write_text(json.dumps([task_id, ends]))
+        if not self._directory.is_dir():
+            self._directory.mkdir(mode=0o700)
+        with open(f"{self._directory}/{key_of(task_id)}.json", "wb", buffering=0) as file:
+            file.write(json.dumps([task_id, ends]).encode())
 
     def remove(self, task_id: str) -> None:
         """Remove the mark: the start is over, with or without success."""

@@ -503,3 +503,20 @@ async def test_damaged_records_are_passed_over(tmp_path):
         assert await client.list() == []
         await client.start(spec_of(tmp_path, "w", "exit 3"))
         assert (await client.wait("w")).exit_code == 3
+
+
+async def test_stopping_or_recovering_a_task_does_not_list_the_others(tmp_path, monkeypatch):
+    async with supervised(tmp_path) as client:
+        for name in "abc":
+            await client.start(spec_of(tmp_path, name, "exec sleep 60"))
+        call, listed = client._keeper.call, set()
+
+        async def noting(*args, **fields):
+            answer = await call(*args, **fields)
+            listed.update(each["id"] for each in answer.get("tasks", ()))
+            return answer
+
+        monkeypatch.setattr(client._keeper, "call", noting)
+        await client.stop("b", signal.SIGTERM, 10)
+        assert (await client.recover("b")).state == "exited" and listed == {"b"}
+        assert len(await client.list()) == 3
