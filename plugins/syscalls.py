@@ -67,6 +67,12 @@ def memfd_create(name: str) -> int:
     return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
+def malloc_trim() -> None:
+    """Return the free memory of the C heap to the kernel. Only glibc has this function, and needs it."""
+    if hasattr(_libc, "malloc_trim"):
+        _libc.malloc_trim(ctypes.c_size_t(0))
+
+
 def tee(source: int, target: int, count: int) -> int:
     """Copy up to `count` bytes between two pipes without consuming them or blocking. Returns the number copied."""
     return _checked(_libc.tee(source, target, ctypes.c_size_t(count), _SPLICE_F_NONBLOCK))

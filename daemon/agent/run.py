@@ -174,7 +174,9 @@ async def _main(
         if starting.done():
             starting.result()
             # what is loaded now stays in memory: the garbage collector need not check it again
+            gc.collect()
             gc.freeze()
+            syscalls.malloc_trim()
             if read_again is not None:
                 loop.add_signal_handler(signal.SIGHUP, _reload, agent, notifier, read_again)
             notifier.ready()

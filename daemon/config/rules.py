@@ -148,8 +148,9 @@ def _check_ports(config: AgentConfig, need: Need) -> None:
 
 def _check_log(config: AgentConfig, need: Need) -> None:
     log = config.log
-    advice = nearest(log.level, _LEVELS) or f"levels: {' '.join(_LEVELS)}"
-    need(log.level in _LEVELS, "log_level", f'there is no log level "{log.level}"', advice)
+    if log.level not in _LEVELS:
+        advice = nearest(log.level, _LEVELS) or f"levels: {' '.join(_LEVELS)}"
+        need(False, "log_level", f'there is no log level "{log.level}"', advice)
     need(
         log.format in ("text", "json"),
         "log_format",

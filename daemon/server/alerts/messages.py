@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from daemon.model.addresses import host_port
 from daemon.model.alert import Alert, Message, StoredNotifier
 from daemon.model.wording import iso, many
-from daemon.server.why.job import why
 from daemon.state.state import State
 
 #: alerts of one kind and status that a message lists, and jobs that it explains.
@@ -23,6 +22,8 @@ _LINES, _LINE_LENGTH = 10, 400
 
 def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:
     """One message of bounded size, however many alerts there are."""
+    from daemon.server.why.job import why
+
     listed = []
     explained: set[tuple[str, str]] = set()
     seen: Counter[tuple[str, str]] = Counter()

@@ -17,7 +17,6 @@ from daemon.server.context import ServerContext
 from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import fresh
 from daemon.server.leader import Leader
-from daemon.server.why.job import explained
 from daemon.state.apply.jobs import resubmitted
 from daemon.state.job_versions import as_launched, same_spec
 
@@ -34,6 +33,8 @@ class DryRunner:
 
         For a periodic or parameterized job, it is the attempt of one launch.
         """
+        from daemon.server.why.job import explained
+
         state = self._context.state
         if is_parent(job):
             launch = fresh(job, f"{job.id}/launch-{self._context.ids.new()[:8]}", job.submit_time_ns)

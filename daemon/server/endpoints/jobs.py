@@ -40,8 +40,6 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.access import access_warnings
 from daemon.server.vault import admission as vault
-from daemon.server.why.job import why
-from daemon.server.why.proxies import with_proxies
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
@@ -375,6 +373,9 @@ class JobEndpoints:
     @handles(api.JOB_WHY)
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
+        from daemon.server.why.job import why
+        from daemon.server.why.proxies import with_proxies
+
         quotes = call.rights.has("read-logs", call.target.namespace)
         answer = why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
         if call.target.has_targets and self._context.is_leader():

@@ -29,4 +29,5 @@ def test_an_idle_agent_does_not_load_what_only_some_jobs_need() -> None:
     code += "m.PluginManager().load_all(); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     unwanted = "importlib.metadata logging.handlers zoneinfo h11 bcrypt acme apprise daemon.scheduler.place"
+    unwanted += " daemon.server.why.job"
     assert not set(unwanted.split()) & set(done.stdout.split())
