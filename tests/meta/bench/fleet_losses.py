@@ -22,8 +22,7 @@ class Losses:
         #: nodes that are not known as down yet, and all that were killed.
         self._up: set[str] = set()
         self._killed: frozenset[str] = frozenset()
-        #: names of the allocations on them that have no successor yet, and of successors that do not run yet. A
-        #: successor names no previous allocation if the first plan for it was rejected, for example for a dead node.
+        #: allocations on them that have no successor yet, and successors that do not run yet.
         self._lost: set[str] = set()
         self._starting: set[str] = set()
         self.first_at = self.down_at = self.placed_at = self.running_at = 0.0
@@ -35,7 +34,7 @@ class Losses:
         self._killed, self._up = frozenset(node_ids), set(node_ids)
         for node_id in node_ids:
             answer = await self._client.call(api.ALLOC_LIST, api.AllocListRequest(node=node_id), timeout_s=60)
-            self._lost.update(alloc.name for alloc in answer.allocations if not alloc.terminal)
+            self._lost.update(alloc.id for alloc in answer.allocations if not alloc.terminal)
             self._index = max(self._index, answer.index)
         assert self._lost, "the nodes that are to die have no work"
 
@@ -65,11 +64,11 @@ class Losses:
                 self._up.discard(row["ID"])
                 self.first_at = self.first_at or now
                 self.down_at = now
-        elif row["NodeID"] not in self._killed:
-            if row["Name"] in self._lost:
-                self._lost.discard(row["Name"])
-                self._starting.add(row["Name"])
-                self.placed_at = now
-            if row["Name"] in self._starting and row["ClientStatus"] == "running":
-                self._starting.discard(row["Name"])
-                self.running_at = now
+        elif row.get("PreviousAllocation") in self._lost:
+            self._lost.discard(row["PreviousAllocation"])
+            # the successor may be on a dead node that is not known as down yet
+            (self._lost if row["NodeID"] in self._killed else self._starting).add(row["ID"])
+            self.placed_at = now
+        elif row["ID"] in self._starting and row["ClientStatus"] == "running":
+            self._starting.discard(row["ID"])
+            self.running_at = now
