@@ -297,7 +297,7 @@ def _u32(column: bytes, row: int) -> int:
 
 
 def picked(table: Any, keys: Sequence[Any]) -> tuple[Any, ...]:
-    """The values of a list or dict for these keys, in half the time of a comprehension."""
+    """The values of a list or dict for these keys, without a loop in Python."""
     return itemgetter(*keys)(table) if len(keys) > 1 else tuple(table[key] for key in keys)
 
 
