@@ -108,8 +108,27 @@ def test_the_scheduler_agrees_with_each_move_and_a_second_run_moves_nothing(seed
         rebalanced(world, "repair", random.choice(("even", "pack")))
 
 
-@pytest.mark.long
+@pytest.mark.parametrize("seed", bank(range(6), range(6, 400)))
 @pytest.mark.parametrize("goal", ["even", "pack"])
-def test_plans_need_few_more_moves_than_exact_solutions(goal):
-    planned, exact = map(sum, zip(*(against_exact(Random(seed), goal) for seed in range(40)), strict=True))
-    assert 0 < planned <= 1.2 * exact
+def test_a_shortened_plan_keeps_the_rules_too(seed, goal):
+    random = Random(seed)
+    jobs = [
+        sized(f"j{at}", random.randint(1, 2), random.choice((50, 100, 200)), **each)
+        for at, each in enumerate([{}, {}, {}, LIKES_A, SPREAD, ONE_A_NODE, PORT])
+    ]
+    world = grown(racks("aba"), jobs, racks("abaab"))
+    if not world.missing:
+        rebalanced(world, goal)
+
+
+def test_nodes_are_evened_out_although_the_fullest_and_the_emptiest_cannot_change():
+    jobs = [sized("db", 1, 990, sticky_node=True), sized("web", 4, 50, **IN_A)]
+    plan = rebalanced(grown(racks("aa"), jobs, racks("aaab")), "even")
+    assert sorted(each.after.cpu_percent for each in plan.nodes) == [0, 10, 10, 99]
+
+
+@pytest.mark.parametrize("goal", ["even", "pack"])
+@pytest.mark.parametrize("seed", bank((59, 73, 99, 274), range(40)))
+def test_each_small_plan_needs_few_more_moves_than_an_exact_solution(goal, seed):
+    planned, exact = against_exact(Random(seed), goal)
+    assert planned <= 1.2 * exact
