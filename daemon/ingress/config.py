@@ -42,7 +42,8 @@ _RETRIED = [
 #: Caddy starts with this, and serves nothing.
 BASE: Json = {
     "admin": {"listen": f"unix/{ADMIN_SOCKET}", "origins": ["localhost"], "config": {"persist": False}},
-    "logging": {"logs": {"default": {"encoder": _ENCODER}}},
+    # Caddy 2.6 encodes each request for the proxy's debug log, even if that level is off
+    "logging": {"logs": {"default": {"encoder": _ENCODER, "exclude": ["http.handlers.reverse_proxy"]}}},
 }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import socket
 from functools import partial
@@ -20,6 +21,10 @@ log = logging.getLogger("encamp.proxy")
 #: connections of one listener. Further ones wait in the kernel's queue, and other listeners are not affected.
 CONNECTIONS_MAX = 8192
 _ACCEPT_RETRY_S = 0.5
+#: connections accepted in one turn of the event loop. Caddy 2.6 dials for each waiting request, and hangs up when
+#: another
+#: connection has served it. If the proxy accepts more slowly than it relays, it finds only abandoned connections.
+_ACCEPT_BATCH = 64
 
 
 class _Running:
@@ -45,7 +50,7 @@ class _Running:
 
     async def _accept(self, listener: Listener, sock: socket.socket) -> None:
         loop, room = asyncio.get_running_loop(), asyncio.Semaphore(CONNECTIONS_MAX)
-        while True:
+        for number in itertools.count(1):
             await room.acquire()
             try:
                 client, _ = await loop.sock_accept(sock)
@@ -58,7 +63,8 @@ class _Running:
             task = self._scope.spawn(self.connections.serve(listener, client), "connection")
             task.add_done_callback(lambda _: room.release())
             # a queue full of new connections must not keep the established ones waiting
-            await asyncio.sleep(0)
+            if not number % _ACCEPT_BATCH:
+                await asyncio.sleep(0)
 
     async def close(self) -> None:
         """Reset all connections, and stop listening."""

@@ -342,3 +342,18 @@ async def test_only_the_exposed_path_is_open(site, asked, answer):
     await site.change("far", members={"open": Member(listeners=(exposed,))})
     got = await site.ask(asked, "far", "open")
     assert got.startswith(answer) and b"admin" not in got and b"content-length: 6" not in got
+
+
+async def test_waiting_connections_are_accepted_together(site, monkeypatch):
+    accepted = []
+
+    async def serve(self, listener, client):
+        accepted.append(client)
+        client.close()
+
+    monkeypatch.setattr(connections.Connections, "serve", serve)
+    for _ in range(32):
+        socket.create_connection((HOST, address(site.far, "db").port)).close()
+    for _ in range(8):
+        await asyncio.sleep(0)
+    assert len(accepted) == 32
