@@ -14,6 +14,7 @@ from daemon.aio.signal import Signal
 from daemon.model.errors import EncampError
 from daemon.server.context import ServerContext
 from daemon.state.changes import Changes
+from daemon.state.tables import TOPICS
 
 
 class Controller(ABC):
@@ -29,6 +30,11 @@ class Controller(ABC):
     retry_s = 1.0
     #: the shortest pause between two passes; 0: none. Slow passes pause longer, up to `retry_s`.
     pause_s = 0.0
+
+    def __init_subclass__(cls) -> None:
+        # otherwise the controller would miss changes silently
+        if unknown := set(cls.topics) - set(TOPICS):
+            raise TypeError(f"{cls.__name__} observes {sorted(unknown)}; the topics are {', '.join(TOPICS)}")
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
