@@ -99,10 +99,14 @@ class Listeners:
                 self._of_tasks.pop(order.task).close()
 
     async def sweep(self) -> None:
-        """End the connections of clients that do not read."""
+        """End the connections of clients that do not read, and free the closed ones."""
         while True:
+            requests = self._state.total_requests
             await asyncio.sleep(STALL_S)
             self._limits.sweep(self._state.connections)
+            if requests != self._state.total_requests:
+                # asyncio leaves each closed connection as a reference cycle, and automatic collections are rare
+                gc.collect()
 
 
 class _Server(uvicorn.Server):

@@ -29,6 +29,7 @@ from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
 from daemon.nomad_json.write import to_nomad
 from daemon.rpc.client import Client
 from daemon.rpc.frames import RPC_ROUTE
+from daemon.rpc.write_ids import Writers
 
 #: a longer list is written in turns with other requests.
 _LONG = 1000
@@ -42,6 +43,7 @@ class Api:
     def __init__(self, setup: HttpSetup, client: Client) -> None:
         self._setup = setup
         self._client = client
+        self._writers = Writers()
         self._router = Router(all_routes())
         #: the requests in progress, and the time at which all must end.
         self._running: set[asyncio.Timeout] = set()
@@ -103,6 +105,7 @@ class Api:
         exchange = Exchange(
             self._setup,
             self._client,
+            self._writers,
             route,
             connection,
             path,

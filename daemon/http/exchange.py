@@ -17,7 +17,7 @@ from daemon.api.access import Entry, Principal
 from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.base import Answer, Query, Request, Write
-from daemon.api.operation import Operation
+from daemon.api.operation import Kind, Operation
 from daemon.http import parameters
 from daemon.http.errors import HttpError, not_upgraded
 from daemon.http.noted import NotedBody, NotedQuery
@@ -30,6 +30,7 @@ from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.write import keys_of
 from daemon.rpc.client import Client
 from daemon.rpc.stream import Stream
+from daemon.rpc.write_ids import Writers
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -63,6 +64,7 @@ class Exchange:
         self,
         setup: HttpSetup,
         client: Client,
+        writers: Writers,
         route: Route,
         connection: HTTPConnection,
         path: dict[str, str],
@@ -72,6 +74,7 @@ class Exchange:
         self.setup = setup
         self.caller = caller
         self.client = client
+        self._writers = writers
         self.route = route
         #: a Request, or a WebSocket.
         self.connection: Any = connection
@@ -236,6 +239,9 @@ class Exchange:
 
     async def _call(self, operation: Operation[Q, A], request: Q) -> A:
         """A request that waits for a change is cancelled when the client goes."""
+        if operation.kind is Kind.WRITE and isinstance(request, Write):
+            with self._writers.signed(request) as signed:
+                return await self.client.call(operation, signed, timeout_s=CALL_S)
         if not (isinstance(request, Query) and request.min_query_index):
             return await self.client.call(operation, request, timeout_s=CALL_S)
         asking = asyncio.ensure_future(

@@ -46,7 +46,7 @@ class SoundJobs:
     large jobs are not stored.
     """
 
-    def __init__(self, most: int = 4096) -> None:
+    def __init__(self, most: int = 1024) -> None:
         self._most = most
         self._known: dict[bytes, None] = {}
 

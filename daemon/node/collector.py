@@ -21,6 +21,7 @@ from daemon.node.report import Reporter
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.records import AllocPhase
 from daemon.node.store import NodeStore
+from plugins.syscalls import malloc_trim
 
 log = logging.getLogger("encamp.node")
 #: a runner has reference cycles. By its own thresholds, Python would keep over a thousand removed ones in memory.
@@ -77,6 +78,7 @@ class Collector:
             if self._uncollected > max(_UNCOLLECTED_MAX, len(self._runners)):
                 self._uncollected = 0
                 gc.collect()
+                malloc_trim()
 
     def _ended(self) -> list[Ended]:
         # a replacement that has not started yet may still take over the data of its predecessor

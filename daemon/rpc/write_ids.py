@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -25,3 +28,17 @@ class WriteIds:
             return request
         self._number += 1
         return replace(request, write_id=WriteId(writer=self._id, number=self._number))
+
+
+class Writers:
+    """For a client that makes several writes at a time. The servers keep a row for each writer, so these are reused."""
+
+    def __init__(self) -> None:
+        self._idle: list[WriteIds] = []
+
+    @contextmanager
+    def signed(self, request: W) -> Iterator[W]:
+        """A writer is dropped after an error: its write may still be under way, and a later one would cancel it."""
+        writer = self._idle.pop() if self._idle else WriteIds(os.urandom(8).hex())
+        yield writer.sign(request)
+        self._idle.append(writer)

@@ -40,7 +40,7 @@ def prefix_shard(prefix: str) -> int | None:
     return _HEX.get(prefix[:2])
 
 
-@lru_cache(maxsize=1 << 16)
+@lru_cache(maxsize=4096)
 def name_shard(key: tuple[str, ...]) -> int:
     """Shard of a key made of names."""
     return crc32("\0".join(key).encode()) & 63

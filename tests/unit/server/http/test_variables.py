@@ -63,3 +63,11 @@ async def test_a_client_can_wait_for_a_variable_with_the_index_of_its_404(http):
     waiting = asyncio.ensure_future(http.get(f"/v1/var/db?index={index}"))
     await http.put("/v1/var/db", {"Items": {"a": "1"}})
     assert (await waiting)["Items"] == {"a": "1"}
+
+
+async def test_writes_add_only_as_many_writers_to_the_state_as_are_concurrent(kit, http):
+    writers = kit.server.context.state.writes.rows
+    before = len(writers)
+    for turn in range(5):
+        await asyncio.gather(*(http.put(f"/v1/var/{turn}/{at}", {"Items": {"a": "b"}}) for at in range(3)))
+    assert len(await http.get("/v1/vars")) == 15 and 0 < len(writers) - before <= 3
