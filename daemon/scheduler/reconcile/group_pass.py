@@ -281,13 +281,16 @@ class GroupPass(GroupFacts):
     def _ended_earlier(self) -> list[Allocation]:
         """Allocations that could not be replaced when they ended; one for each number that is still vacant.
 
-        Lost, drained and preempted ones count only while the deployment allows no fresh placements.
+        Drained and preempted ones, and lost ones of older versions, count only while the deployment allows no fresh
+        placements.
         """
         sets, ended = self.sets, self.ended
         found = {
             alloc.index: alloc
             for alloc in sorted(canaries.forget_marked(sets.ignored), key=lambda each: each.create_index)
-            if alloc.awaits_volume or (alloc.awaits_replacement and not self.deployment.open)
+            if alloc.awaits_volume
+            or (alloc.awaits_replacement and not self.deployment.open)
+            or (alloc.is_lost_without_replacement and not self.job.outdated(alloc))
         }
         pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew) if found else ()
         used = {alloc.index for pool in pools for alloc in pool}

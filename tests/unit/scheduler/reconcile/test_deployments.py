@@ -264,6 +264,19 @@ def test_a_lost_allocation_is_replaced_when_there_is_room_again(status, canary) 
     assert w.run(job).plan.empty
 
 
+@pytest.mark.parametrize("is_changed", [False, True])
+def test_a_late_replacement_names_the_lost_allocation_of_its_version(is_changed) -> None:
+    w = settled(job := job_of(4, max_parallel=1))
+    lost, nodes = {alloc.id for alloc in w.live()}, list(w.nodes.values())
+    for node in nodes:
+        lose(w, node.id)
+    assert not w.run(job).plan.placements
+    for node in nodes:
+        w.set_node(node)
+    w.run(changed(job, 600) if is_changed else job)
+    assert {alloc.previous_allocation for alloc in w.live()} == ({""} if is_changed else lost)
+
+
 @pytest.mark.parametrize("status", [DeploymentStatus.PAUSED, DeploymentStatus.FAILED])
 def test_no_canaries_and_nothing_new_while_paused_or_failed(status: DeploymentStatus) -> None:
     job = job_of(3, canary=2)
