@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -28,13 +29,28 @@ _STATIC = """{
 admin off
 auto_https off
 }
-https://localhost:8443 {
+https://localhost:%(port)d {
 tls p.pem p.pem
 @bridge path /bridge /bridge/*
-respond @bridge "the same routes are matched"
-reverse_proxy %s:20080
+reverse_proxy @bridge %(ip)s:%(mesh_port)d {
+transport http {
+versions 1.1
+tls_insecure_skip_verify
+tls_client_auth %(client)s %(client)s
+}
+}
+reverse_proxy %(ip)s:20080
 }
 """
+#: port of a static Caddy -> its GOGC: Go's default, and the value with which encamp runs Caddy.
+_GOGC = {8443: 100, 9443: 300}
+#: the URLs of a route and of its reference, after the host name.
+_COMPARED = {
+    "host mode (aim: 90)": ("/", ":8443/"),
+    "host mode, if the static Caddy has GOGC=300 too": ("/", ":9443/"),
+    "bridge mode, if the static Caddy uses the same port with mutual TLS": ("/bridge", ":8443/bridge"),
+    "bridge mode, if the static Caddy uses a host port without TLS": ("/bridge", ":8443/"),
+}
 
 
 def run(scale: float) -> list[Figure]:
@@ -61,22 +77,28 @@ def run(scale: float) -> list[Figure]:
 
 def _throughput(node, seconds: int) -> list[Figure]:
     (node.home / "p.pem").write_text("".join(certificate("localhost")[1:]))
-    (node.home / "Caddyfile").write_text(_STATIC % node.ip)
-    start = [*node.net.at(node.ip), "sh", "-c", 'HOME=. "$0" start >caddy.log 2>&1', CADDY]
-    subprocess.run(start, cwd=node.home, env=node.env, check=True)
+    (alloc,) = json.loads(node.as_root("job", "allocs", "-json", "bridge"))
+    (mesh,) = json.loads(node.as_root("alloc", "status", "-json", alloc["ID"]))["AllocatedResources"][
+        "Shared"
+    ]["Ports"]
+    values = {"ip": node.ip, "mesh_port": mesh["Value"], "client": next(node.home.rglob("caddy/client.pem"))}
+    for port, gogc in _GOGC.items():
+        (node.home / "Caddyfile").write_text(_STATIC % (values | {"port": port}))
+        start = [*node.net.at(node.ip), "sh", "-c", f'HOME=. GOGC={gogc} "$0" start >{port}.log 2>&1', CADDY]
+        subprocess.run(start, cwd=node.home, env=node.env, check=True)
 
     def rate(place: str) -> float:
         said = node.shell("wrk", "-t1", "-c32", f"-d{seconds}s", f"https://localhost{place}")
         assert "Non-2xx" not in said, said
         return float(re.search(r"Requests/sec: +(\S+)", said)[1])
 
-    static, host, bridge = zip(
-        *([rate(each) for each in (":8443/", "/", "/bridge")] for _ in range(ROUNDS)), strict=True
-    )
+    places = dict.fromkeys(each for pair in _COMPARED.values() for each in pair)
+    rounds = [{each: rate(each) for each in places} for _ in range(ROUNDS)]
+    static = [each[":8443/"] for each in rounds]
     how = "wrk with 32 connections, Caddy and nginx on one machine, in turn"
     found = [Figure("static Caddy", statistics.median(static), "requests/s", "higher", how)]
-    for name, rates in (("host mode (aim: 90)", host), ("bridge mode, with mutual TLS", bridge)):
-        ratios = [100 * ours / theirs for ours, theirs in zip(rates, static, strict=True)]
+    for name, (ours, theirs) in _COMPARED.items():
+        ratios = [100 * each[ours] / each[theirs] for each in rounds]
         found.append(
             Figure(f"a route in {name}", statistics.median(ratios), "%", "higher", how, repeats=ratios)
         )
