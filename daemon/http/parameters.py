@@ -77,7 +77,8 @@ def token_of(headers: Mapping[str, str]) -> str:
 
 def index_headers(answer: Answer, *, is_read: bool) -> dict[str, str]:
     """The headers that say how new an answer is, and where its next page starts."""
-    found = {"X-Nomad-Index": str(answer.index)}
+    # a query with index 0 would not block, and the first log entry changes nothing that can be read
+    found = {"X-Nomad-Index": str(max(answer.index, int(is_read)))}
     if is_read:
         found["X-Nomad-KnownLeader"] = str(answer.known_leader).lower()
         found["X-Nomad-LastContact"] = str(answer.last_contact_ns // 1_000_000)

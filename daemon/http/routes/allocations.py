@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from uuid import UUID
 
 from daemon.api.allocs import (
     ALLOC_CHECKS,
@@ -53,6 +54,8 @@ async def allocations_of(exchange: Exchange) -> list[dict[str, Any]]:
     except NotFound as error:
         if "reason" in error.details:
             raise
+        # an empty list blocks and has an index like any other
+        await exchange.ask(ALLOC_LIST, job="", eval="", per_page=1, next_token="", prefix=str(UUID(int=0)))
         return []
     return await in_turns(found, alloc_stub)
 

@@ -32,6 +32,8 @@ from daemon.state.job_index import JobKey
 _JOINT = " "
 #: number of jobs whose list entries are kept. At most half of the entries are of deleted jobs.
 SHOWN_MAX = 20_000
+#: a list also has the counts and the health of each job.
+_TOPICS = ("jobs", "allocs", "evals", "deployments")
 
 
 class JobListEndpoints:
@@ -77,9 +79,9 @@ class JobListEndpoints:
                 else:
                     taken.append(self._stub(key, job, summary))
             found: dict[str, Any] = {"whole" if request.whole else "jobs": tuple(taken)}
-            return api.JobListResponse(index=state.table_index("jobs"), next_token=token, **found)
+            return api.JobListResponse(index=max(map(state.table_index, _TOPICS)), next_token=token, **found)
 
-        return await blocking(self._context, request, read, "jobs")
+        return await blocking(self._context, request, read, *_TOPICS)
 
     def _found(self, request: api.JobListRequest, call: Call) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """The jobs asked for, in order, from the page's token on."""

@@ -2,11 +2,13 @@
 
 import asyncio
 from urllib.parse import quote
+from uuid import UUID
 
 import pytest
 
 from daemon.api import catalog as api
 from daemon.http import listing
+from daemon.model.enums import ClientStatus
 from daemon.model.policies import UpdateStrategy
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import make_job
@@ -101,3 +103,24 @@ async def test_a_long_list_is_written_like_a_short_one(http, monkeypatch):
     monkeypatch.setattr("daemon.http.app._LONG", 1)
     monkeypatch.setattr(listing, "_TURN_ITEMS", 3)
     assert await http.get("/v1/allocations?pretty") == short
+
+
+@pytest.mark.parametrize("path", ["jobs", "jobs/statuses"])
+async def test_a_list_of_jobs_gets_a_new_index_when_their_counts_change(kit, http, path):
+    index = (await http.send("GET", f"/v1/{path}")).headers["x-nomad-index"]
+    alloc = kit.live("a")[0]
+    answer, _ = await asyncio.gather(
+        http.send("GET", f"/v1/{path}?index={index}&wait=5s"),
+        kit.report(kit.server.context.state.node(alloc.node_id), alloc, ClientStatus.RUNNING),
+    )
+    assert int(answer.headers["x-nomad-index"]) > int(index)
+
+
+@pytest.mark.parametrize(
+    "path", ["jobs", "allocations", "deployments", "deployment/allocations/{}", "evaluation/{}/allocations"]
+)
+async def test_an_empty_list_blocks_on_its_own_index(kit, path):
+    http, loop, target = HttpKit(kit), asyncio.get_running_loop(), f"/v1/{path.format(UUID(int=1))}"
+    index, began_s = (await http.send("GET", target)).headers["x-nomad-index"], loop.time()
+    assert await http.get(f"{target}?index={index}&wait=2s") == []
+    assert loop.time() - began_s > 1.9
