@@ -7,6 +7,9 @@ pending evaluations is kept, and the others are canceled. Those with a start tim
 refer to them by id. Delivery is at least once: an evaluation that is not acknowledged in time is delivered again, each
 time after a longer delay.
 
+A blocked evaluation is here because scarce room has become free. If it ran at the same time as one of another priority,
+chance would decide who gets that room. So the lower one waits for the outcome of the higher one.
+
 Invariants (`check_invariants`): each known evaluation is in one place; the evaluation in a job's slot is not pending.
 
 Not here: storage. The leader fills the broker from the state, and empties it when it loses leadership. Times are from
@@ -23,6 +26,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import EvalStatus
 from daemon.model.errors import Conflict, NotFound, check
 from daemon.model.evaluation import Evaluation
 
@@ -37,11 +41,14 @@ class BrokerSettings:
     delivery_limit: int = 3
     first_nack_delay_ns: int = 1 * NS_PER_S
     later_nack_delay_ns: int = 20 * NS_PER_S
+    #: the longest wait for higher priorities: on a busy cluster, a job that never fits is evaluated all the time.
+    yield_ns: int = 1 * NS_PER_S
 
 
 class _Entry(msgspec.Struct):
     evaluation: Evaluation
     place: str
+    since_ns: int
     deliveries: int = 0
     token: str = ""
     #: waiting: when it becomes ready; outstanding: when it is delivered again, 0 while the timer is paused.
@@ -84,6 +91,9 @@ class Broker:
         #: number of evaluations in each place, and of ready ones by type.
         self._places: Counter[str] = Counter()
         self._ready_of: Counter[str] = Counter()
+        #: id -> priority of the outstanding evaluations, and of the blocked ones among them.
+        self._running: dict[str, int] = {}
+        self._running_blocked: dict[str, int] = {}
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -94,7 +104,7 @@ class Broker:
         """Add an evaluation. A known one is not changed."""
         if evaluation.id in self._entries:
             return
-        entry = self._entries[evaluation.id] = _Entry(evaluation, "")
+        entry = self._entries[evaluation.id] = _Entry(evaluation, "", max(now_ns, evaluation.wait_until_ns))
         if evaluation.wait_until_ns > now_ns:
             self._wait(entry, evaluation.wait_until_ns)
         else:
@@ -141,8 +151,15 @@ class Broker:
                 best, queue = heap[0], heap
         if best is None or queue is None or (fresh_only and self._entries[best[3]].deliveries):
             return None
-        heapq.heappop(queue)
         entry = self._entries[best[3]]
+        rivals = self._running if entry.evaluation.status == EvalStatus.BLOCKED else self._running_blocked
+        if (
+            rivals
+            and now_ns < entry.since_ns + self.settings.yield_ns
+            and max(rivals.values()) > entry.evaluation.priority
+        ):
+            return None
+        heapq.heappop(queue)
         self._put(entry, "outstanding")
         entry.deliveries += 1
         self._stamps += 1
@@ -288,10 +305,18 @@ class Broker:
         before, entry.place = entry.place, place
         self._places[before] -= 1
         self._places[place] += 1
+        evaluation = entry.evaluation
+        if before == "outstanding":
+            del self._running[evaluation.id]
+            self._running_blocked.pop(evaluation.id, None)
+        elif place == "outstanding":
+            self._running[evaluation.id] = evaluation.priority
+            if evaluation.status == EvalStatus.BLOCKED:
+                self._running_blocked[evaluation.id] = evaluation.priority
         if before == "ready":
-            self._ready_of[entry.evaluation.type] -= 1
+            self._ready_of[evaluation.type] -= 1
         elif place == "ready":
-            self._ready_of[entry.evaluation.type] += 1
+            self._ready_of[evaluation.type] += 1
 
     def _make_ready(self, entry: _Entry) -> None:
         evaluation = entry.evaluation
@@ -305,7 +330,7 @@ class Broker:
         self._put(entry, "ready")
         self._stamps += 1
         heap = self._ready.setdefault(evaluation.type, [])
-        heapq.heappush(heap, (-evaluation.priority, evaluation.create_index, self._stamps, evaluation.id))
+        heapq.heappush(heap, (-evaluation.priority, evaluation.queue_index, self._stamps, evaluation.id))
 
     def _return(self, entry: _Entry, now_ns: int) -> None:
         entry.token = ""

@@ -144,7 +144,7 @@ class EvaluationService:
                 self._capacity(node, changes.index)
         for node in filter(None, (self._state.node(key[2]) for key in changes.keys_of("volumes"))):
             self._capacity(node, changes.index)
-        for node in self._state.nodes() if changes.csi_room else ():
+        for node in self._state.nodes() if changes.csi_room or "settings" in changes.tables else ():
             self._capacity(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node
@@ -307,13 +307,16 @@ class EvaluationService:
             return [self._again.pop(0)]
         flights, now_ns = list[Flight](), self._now_ns()
         most, budget = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
-        most = min(most, max(1, self.broker.ready_about // self.pool.size))
-        while budget > 0 and len(flights) < most:
+        share = min(most, max(1, self.broker.ready_about // self.pool.size))
+        while budget > 0 and len(flights) < share:
             taken = self.broker.dequeue(EVAL_TYPES, now_ns, fresh_only=bool(flights))
             if taken is None:
                 break
             flight = Flight(*taken)
             flights.append(flight)
+            if flight.evaluation.status == EvalStatus.BLOCKED:
+                # several workers would race for the same room
+                share = most
             if self.broker.deliveries(flight.evaluation.id) > 1:
                 break
             job = self._state.job(flight.evaluation.namespace, flight.evaluation.job_id)
@@ -338,6 +341,13 @@ class EvaluationService:
         if item.job is not None and (job := without_repeats(self._state, item.job)) is not item.job:
             item = replace(item, job=job)
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item
+
+    def with_current_reasons(self, evaluation: Evaluation) -> Evaluation:
+        """A launch behind an equal one is not evaluated again, so it shows why that one does not fit."""
+        ahead = self._state.eval(self.siblings.ahead_of(evaluation.id))
+        if ahead is None or ahead.modify_index <= evaluation.modify_index:
+            return evaluation
+        return replace(evaluation, failed_tg_allocs=ahead.failed_tg_allocs)
 
     async def dry_run(self, item: EvalInput) -> Attempt:
         """Return what the scheduler would do, without any change."""

@@ -53,7 +53,7 @@ class Siblings:
 
     def park(self, evaluation: Evaluation, shape: Hashable) -> bool:
         """Take a blocked evaluation. False: it is the oldest, and the caller must let it wait for room."""
-        id_, age = evaluation.id, evaluation.create_index
+        id_, age = evaluation.id, evaluation.queue_index
         queue = self._by_eval[id_] = self._by_eval.get(id_) or self._by_shape.setdefault(shape, _Queue(shape))
         queue.active.pop(id_, None)
         queue.parked.pop(id_, None)
@@ -63,6 +63,11 @@ class Siblings:
         queue.parked[id_] = evaluation
         heapq.heappush(queue.order, (age, id_))
         return True
+
+    def ahead_of(self, eval_id: str) -> str:
+        """An active evaluation that stands for a parked one; "" for any other."""
+        queue = self._by_eval.get(eval_id)
+        return next(iter(queue.active)) if queue is not None and eval_id in queue.parked else ""
 
     def leave(self, eval_id: str) -> list[Evaluation]:
         """An evaluation has ended, or no longer stands for the others. Returns those to evaluate now."""

@@ -62,6 +62,11 @@ class Evaluation(Wire, frozen=True, kw_only=True):
         return bool(self.quota_limit_reached) and not (self.class_eligibility or self.escaped_computed_class)
 
     @property
+    def queue_index(self) -> int:
+        """Orders evaluations of one priority. A blocked one keeps the place of its job's submission."""
+        return (self.status == EvalStatus.BLOCKED and self.job_modify_index) or self.create_index
+
+    @property
     def needs_no_node(self) -> bool:
         """True when room on nodes cannot unblock it."""
         return self.waits_only_for_quota or (bool(self.awaited) and not self.failed_tg_allocs)

@@ -32,6 +32,7 @@ class Controller(ABC):
     pause_s = 0.0
 
     def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
         # otherwise the controller would miss changes silently
         if unknown := set(cls.topics) - set(TOPICS):
             raise TypeError(f"{cls.__name__} observes {sorted(unknown)}; the topics are {', '.join(TOPICS)}")

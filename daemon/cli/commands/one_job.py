@@ -74,7 +74,9 @@ def show(
     blocked = view.placement_failure(evals)
     if blocked is not None and not answer.job.stop:
         explained = session.call(EVAL_GET, id=blocked.id, **at)
-        console.section("Placement Failure", failures(blocked.failed_tg_allocs, explained.explanations))
+        console.section(
+            "Placement Failure", failures(explained.evaluation.failed_tg_allocs, explained.explanations)
+        )
         console.line(f"`encamp job why {shlex.quote(stub.id)}` explains why.")
     if answer.job.multiregion is not None:
         show_regions(session, stub.namespace, stub.id, answer.job.multiregion.names, verbose)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from daemon.api import catalog as api
+from daemon.model.errors import NotLeader
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
@@ -50,6 +53,8 @@ class EvalEndpoints(Endpoints):
 
         def read() -> api.EvalResponse:
             evaluation = find(state, "evaluation", id_)
+            with suppress(NotLeader):
+                evaluation = self._leader().evaluation.with_current_reasons(evaluation)
             links = (evaluation.previous_eval, evaluation.next_eval, evaluation.blocked_eval)
             related = [e for e in (state.eval(link) for link in links if link) if e is not None]
             job = state.job(evaluation.namespace, evaluation.job_id)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from itertools import pairwise
 
 from msgspec.structs import replace
@@ -18,7 +19,7 @@ from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, vali
 from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
 from daemon.model.rollout import for_region
 from daemon.model.vault import VaultSettings
@@ -377,7 +378,12 @@ class JobEndpoints:
         from daemon.server.why.proxies import with_proxies
 
         quotes = call.rights.has("read-logs", call.target.namespace)
-        answer = why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
+        current = None
+        with suppress(NotLeader):
+            current = self._leader().evaluation.with_current_reasons
+        answer = why(
+            self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes, current=current
+        )
         if call.target.has_targets and self._context.is_leader():
             status = self._leader().autoscaler.status
             groups = (replace(each, autoscaling=status(call.target, each.group)) for each in answer.groups)

@@ -49,6 +49,8 @@ _IMPORTANT_EVENTS = ("Setup Failure", "Failed Artifact Download", "Driver Failur
 
 #: before each line that a task wrote.
 _QUOTE = "  | "
+#: brings the reasons of a queued launch up to date. Only the leader can.
+Current = Callable[[Evaluation], Evaluation]
 
 
 def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, ...]]:
@@ -70,7 +72,13 @@ def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[st
 
 
 def why(
-    state: State, job: Job, now_ns: int, *, with_chains: bool = True, quotes: bool = True
+    state: State,
+    job: Job,
+    now_ns: int,
+    *,
+    with_chains: bool = True,
+    quotes: bool = True,
+    current: Current | None = None,
 ) -> JobWhyResponse:
     """The whole answer for one job. `with_chains`: also what its groups wait for; `quotes`: what failed tasks wrote."""
     health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
@@ -82,8 +90,9 @@ def why(
         failures=failures_of(state, job.key, now_ns, quotes=False),
     )
     if is_parent(job) and not job.stop:
-        return _of_parent(state, job, answer, now_ns)
+        return _of_parent(state, job, answer, now_ns, current)
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
+    evals = list(map(current, evals)) if current else evals
     blocked = next(
         (e for e in evals if e.status == EvalStatus.BLOCKED and (e.failed_tg_allocs or not e.awaited)), None
     )
@@ -126,7 +135,9 @@ def why(
     )
 
 
-def _of_parent(state: State, job: Job, answer: JobWhyResponse, now_ns: int) -> JobWhyResponse:
+def _of_parent(
+    state: State, job: Job, answer: JobWhyResponse, now_ns: int, current: Current | None
+) -> JobWhyResponse:
     row, headline = state.launches(*job.key), of_launches(state, job)
     run = row.last_failed if row is not None and answer.health == JobHealth.FAILED else None
     if run is not None:
@@ -146,7 +157,7 @@ def _of_parent(state: State, job: Job, answer: JobWhyResponse, now_ns: int) -> J
     for each in row.runs if row is not None else ():
         launch = None if each.outcome else state.job(job.namespace, each.job_id)
         if launch is not None and launch.status == JobStatus.PENDING:
-            waiting = why(state, launch, now_ns, with_chains=False, quotes=False)
+            waiting = why(state, launch, now_ns, with_chains=False, quotes=False, current=current)
             if waiting.health == JobHealth.BLOCKED:
                 answer, headline = (
                     replace(answer, groups=waiting.groups),
@@ -238,6 +249,14 @@ def _group(
         alloc for alloc in mine if alloc.client_status == ClientStatus.COMPLETE and not alloc.server_terminal
     ]
     metric = None if job.stop else _latest_metric(evals, group.name)
+    # a system job has an evaluation for each full node, about which those of other nodes say nothing
+    full = {
+        each.node_id: each.failed_tg_allocs[group.name]
+        for each in (evals if is_system(job) and not job.stop else ())
+        if each.status == EvalStatus.BLOCKED and each.node_id and group.name in each.failed_tg_allocs
+    }
+    lacking = full.keys() - {alloc.node_id for alloc in (*live, *done)}
+    metric = metric or (full[min(lacking)] if lacking else None)
     lines: list[str] = []
     if metric is not None:
         lines.extend(explain_metric(job, metric))
@@ -247,7 +266,7 @@ def _group(
         lines.extend(_overlap_lines(live))
         lines.extend(_failed_evaluation_lines(evals, metric))
         lines.extend(limit_lines(job, group, mine))
-    desired = group.count if not is_system(job) else len(live) + len(done)
+    desired = group.count if not is_system(job) else len(live) + len(done) + len(lacking)
     canaries = sum(1 for alloc in running if alloc.deployment_status and alloc.deployment_status.canary)
     if is_system(job):
         # its canaries replace allocations, and do not run beside them

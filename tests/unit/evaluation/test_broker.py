@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.evaluation.broker import Broker
-from daemon.model.enums import Trigger
+from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.evaluation import Evaluation
 from tests.support.banks import examples
@@ -397,3 +397,16 @@ def test_behaves_like_a_plain_list(steps: list[tuple[Any, ...]]) -> None:
         assert (stats.ready, stats.outstanding, stats.pending, stats.waiting, stats.failed) == tuple(
             places.count(word) for word in ("ready", "out", "pending", "waiting", "failed")
         ), number
+
+
+@pytest.mark.parametrize("blocked", ["high", "low", ""])
+def test_when_room_is_scarce_a_lower_priority_waits_for_a_higher_one_but_not_for_long(blocked):
+    broker = Broker()
+    for id_, priority in (("high", 90), ("low", 10)):
+        broker.enqueue(
+            ev(id_, priority=priority, status=EvalStatus.BLOCKED if id_ == blocked else EvalStatus.PENDING), 0
+        )
+    assert take(broker)[0] == "high"
+    if blocked:
+        assert broker.dequeue(ALL, SECOND - 1) is None
+    assert take(broker, SECOND if blocked else 0)[0] == "low"

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from daemon.agent.metrics.gather import _of_jobs
 from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
@@ -17,7 +18,8 @@ from daemon.model.resources import Resources
 from daemon.server.admission import Limits
 from daemon.server.config import ServerConfig
 from tests.support.banks import bank
-from tests.support.serverkit import Kit, make_job
+from tests.support.httpkit import HttpKit
+from tests.support.serverkit import Kit, make_job, make_node
 
 
 def parent(max_running: int) -> Job:
@@ -161,3 +163,72 @@ async def test_without_a_limit_the_work_for_each_waiting_launch_is_constant(kit,
         "all the others", lambda: all(map(kit.live, ids)) and all(each.terminal for each in state.evals())
     )
     assert commits.plans < 6 * count and not len(kit.server.leader.evaluation.siblings)
+
+
+async def queued(kit, count, name="encode", **changes):
+    """Launches of which the usual node holds one."""
+    task = {"resources": Resources(cpu=3000, memory_mb=64)}
+    await kit.run(
+        make_job(name, type=JobType.BATCH, parameterized_job=ParameterizedConfig(), task=task, **changes)
+    )
+    request = api.JobDispatchRequest(job_id=name)
+    ids = [(await kit.call(api.JOB_DISPATCH, request)).dispatched_job_id for _ in range(count)]
+    await kit.until("the evaluations", lambda: not kit.server.leader.evaluation.broker.unfinished)
+    return ids
+
+
+async def test_much_room_goes_to_the_launches_with_the_higher_priority(kit):
+    low, high = await queued(kit, 6, "low", priority=10), await queued(kit, 12, "high", priority=90)
+    await kit.node(node_resources=replace(make_node().node_resources, cpu_shares=43_000))
+    await kit.until("the node to be full", lambda: len(placed(kit, low + high)) == 14)
+    assert placed(kit, high + low) == high + low[:2]
+
+
+async def test_a_newly_admitted_launch_does_not_overtake_one_that_waits_for_room(kit):
+    node = await kit.node()
+    ids = await queued(kit, 8, max_running=2)
+    for expected in ids:
+        await kit.until("the evaluations", lambda: not kit.server.leader.evaluation.broker.unfinished)
+        assert placed(kit, ids) == [expected]
+        await kit.report(node, *kit.live(expected), ClientStatus.COMPLETE)
+
+
+async def test_launches_behind_the_oldest_give_its_current_reason(kit):
+    ids = await queued(kit, 4)
+    await kit.node(node_resources=replace(make_node().node_resources, cpu_shares=1000))
+    await kit.until("the evaluations", lambda: not kit.server.leader.evaluation.broker.unfinished)
+    for id_ in (*ids, "encode"):
+        assert (await kit.why(id_)).groups[0].metric.nodes_exhausted == 1
+    why = await kit.why(ids[-1])
+    assert (await kit.call(api.EVAL_GET, api.IdQuery(id=why.blocked_eval))).explanations["g"] == why.groups[
+        0
+    ].lines
+
+
+async def test_enabling_preemption_wakes_waiting_jobs(kit):
+    await kit.node()
+    await queued(kit, 1, "low", priority=10)
+    high = await queued(kit, 1, "high", priority=90)
+    assert not placed(kit, high)
+    await HttpKit(kit).put(
+        "/v1/operator/scheduler/configuration", {"PreemptionConfig": {"BatchSchedulerEnabled": True}}
+    )
+    await kit.until("the preemption", lambda: placed(kit, high))
+
+
+async def test_a_sysbatch_job_says_that_it_waits_for_room(kit):
+    await kit.node()
+    await queued(kit, 1)
+    node = await kit.node("n2")
+    await kit.run_and_settle(
+        make_job("all", type=JobType.SYSBATCH, task={"resources": Resources(cpu=3000, memory_mb=64)})
+    )
+    await kit.report(node, *await kit.until("the placement", lambda: kit.live("all")), ClientStatus.COMPLETE)
+    assert (await kit.why("all")).headline == '1 allocation missing in group "g".'
+
+
+async def test_the_launches_of_a_purged_parent_get_no_metrics(kit):
+    await queued(kit, 2)
+    assert await _of_jobs(kit.server, 10)
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="encode", purge=True))
+    assert not await _of_jobs(kit.server, 10)
