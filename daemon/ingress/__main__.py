@@ -128,7 +128,6 @@ class Ingress:
             if each.route.tls not in TLS_MODES
         }
         self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}
-        self._log.follow(each.route.id for each in config.frontends)
         while True:
             usable = {
                 host: pair for host, pair in config.certificates.items() if self._accepted.get(pair, True)

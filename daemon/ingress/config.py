@@ -26,11 +26,10 @@ CANARY = "canary-"
 
 #: these came with Caddy 2.7.
 MODERN_OPTIONS = ("stream_close_delay", "enable_full_duplex")
-_UNUSED = ("headers", "tls", "remote_ip", "remote_port", "client_ip", "proto", "method")
-_DELETED = ("resp_headers", "user_id", "size", "bytes_read", *(f"request>{each}" for each in _UNUSED))
+_DELETED = ("request", "resp_headers", "size", "bytes_read")
 _ENCODER = {
     "format": "filter",
-    "wrap": {"format": "json", "time_key": ""},
+    "wrap": {"format": "json", "time_key": "", "level_key": "", "duration_format": "nano"},
     "fields": {each: {"filter": "delete"} for each in _DELETED},
 }
 #: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
@@ -72,11 +71,13 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
             {"path": [route.path, f"{route.path}/*"]} if route.path != "/" else {}
         )
         if route.tls == NO_TLS:
-            plain += _routes(each, match, config, site)
+            plain += _logged(route.id, *_routes(each, match, config, site))
         else:
-            plain.append(_when(match, _redirect("https", each.redirect_to or route.host, settings)))
+            plain += _logged(
+                route.id, _when(match, _redirect("https", each.redirect_to or route.host, settings))
+            )
         if route.host in config.certificates:
-            secure += _routes(each, match, config, site)
+            secure += _logged(route.id, *_routes(each, match, config, site))
 
     def server(port: int, routes: list[Json]) -> Json:
         return {
@@ -120,6 +121,16 @@ def _tag(pair: KeyPair) -> str:
 
 def _when(match: Json, *handlers: Json) -> Json:
     return {"match": [match], "handle": handlers, "terminal": True}
+
+
+def _logged(id_: str, *routes: Json) -> list[Json]:
+    """Put the route's id and the error, if any, into `user_id`: Caddy 2.6 can set no other field of its access log."""
+    label = {
+        "handler": "map",
+        "destinations": ["{http.auth.user.id}"],
+        "defaults": [id_ + " {http.error.message}"],
+    }
+    return [each | {"handle": (label, *each["handle"])} for each in routes]
 
 
 def _respond(status: int, body: str, headers: Json | None = None) -> Json:

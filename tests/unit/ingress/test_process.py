@@ -16,14 +16,14 @@ from tests.support.banks import bank
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
 
 
-def line(host="a.com", uri="/", status=200):
-    request = {"host": host, "uri": uri}
-    return (
-        json.dumps(
-            {"logger": "http.log.access", "request": request, "status": status, "duration": 0.5}
-        ).encode()
-        + b"\n"
-    )
+def line(route="a.com", status=200, error=""):
+    found = {
+        "logger": "http.log.access",
+        "user_id": route and f"{route} {error}",
+        "status": status,
+        "duration": 500_000_000,
+    }
+    return json.dumps(found | {"msg": "handled request"}).encode() + b"\n"
 
 
 async def respond(wire, **pools):
@@ -57,21 +57,17 @@ async def test_every_instance_of_a_large_pool_is_named_and_resolves():
         assert not await respond(query(found[each.port], other).to_wire())
 
 
-def test_requests_count_for_the_longest_path():
-    (log := AccessLog()).follow(["a.com", "a.com/api"])
-    data = (
-        line(uri="/apis")
-        + line("A.com:8443", "/API?x", 502)
-        + line(uri="/api/ws", status=101)
-        + line("b.com")
-    )
+def test_requests_and_errors_count_for_their_route():
+    log = AccessLog()
+    data = line() + line("a.com/api", 502, "no route to host") + line("a.com/api", 101) + line("")
     for at in range(0, len(data), 7):
         log.feed(data[at : at + 7], 0)
     assert log.take() == {
         "a.com": Requests(1, 0, 1, 500000, 500000),
         "a.com/api": Requests(2, 1, 1, 500000, 500000),
     }
-    assert not log.take()
+    assert not log.take() and not log.last_message
+    assert log.errors(2) == {"a.com/api": "2 s ago, status 502: no route to host"}
 
 
 @pytest.mark.parametrize("seed", bank([0], range(1, 200)))
@@ -82,7 +78,7 @@ async def test_damaged_input_is_survived(seed):
         at = source.randrange(len(data))
         return data[:at] + source.randbytes(source.randrange(3)) + data[at + source.choice((0, 1, 2, 99)) :]
 
-    (log := AccessLog()).follow(["a.com"])
+    log = AccessLog()
     for _ in range(100):
         assert len(await respond(damaged(dns.message.make_query("p.x", "SRV", id=1).to_wire()), p=[A])) <= 1
         log.feed(damaged(line()) + b"\n" + line(), 0)
