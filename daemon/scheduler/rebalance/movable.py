@@ -53,7 +53,9 @@ def movable(
     )
     rules = migrate_rules(group)
     keeps_one = rules.order != START_FIRST and (is_automatic or group.count > 1)
-    at_once = len(healthy) - max(group.count - rules.max_parallel, int(keeps_one))
+    # after the count was lowered, the surplus is about to stop
+    count = max(group.count, sum(each.overlaps not in ids for each in live))
+    at_once = len(healthy) - max(count - rules.max_parallel, int(keeps_one))
     return Movable(UNHEALTHY, healthy, at_once) if at_once > 0 else Movable(UNHEALTHY)
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import EphemeralDisk, MigrateStrategy
 from daemon.model.rebalance import Move
 from daemon.model.service import Health, Service
+from daemon.scheduler.rebalance.movable import movable
 from daemon.server.rebalance.rules import NO_ROOM, budget
 from tests.support.httpkit import HttpKit
 from tests.support.movekit import START_FIRST, sized
@@ -143,3 +145,10 @@ async def test_an_instance_that_became_healthy_too_late_does_not_block_its_group
     [late] = [each for each in site.live("web") if not each.is_healthy]
     await offer(site, site.nodes[late.node_id], late, instance(late, status=Health.PASSING))
     assert await planned(site)
+
+
+async def test_allocations_beyond_a_lowered_count_do_not_let_more_move_at_once(site):
+    await grow(site, sized("web", 6))
+    job = site.state.job("default", "web")
+    lowered = replace(job, task_groups=(replace(job.task_groups[0], count=2),))
+    assert movable(site.state, lowered, site.live("web"), set(), 0, is_automatic=False).at_once == 1
