@@ -11,6 +11,7 @@ Not here: counting health (daemon/state), deadlines and reverting (the deploymen
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
@@ -241,13 +242,19 @@ class Deployments:
             for alloc in allocs
         )
 
-    def finish(self, settled: dict[str, bool]) -> bool:
+    def finish(self, settled: dict[str, bool], replaced: Iterable[Allocation] = ()) -> bool:
         """End the current deployment when every group is settled and healthy. Returns True if it ended."""
         current = self.current
         if current is None or current.status != DeploymentStatus.RUNNING or not all(settled.values()):
             return False
-        for group in current.task_groups.values():
-            if group.healthy_allocs < max(group.desired_total, group.desired_canaries):
+        # these are still counted, although a replacement that was started first is counted too
+        leaving = Counter(
+            each.task_group
+            for each in replaced
+            if each.deployment_id == current.id and each.is_healthy and not each.next_allocation
+        )
+        for name, group in current.task_groups.items():
+            if group.healthy_allocs - leaving[name] < max(group.desired_total, group.desired_canaries):
                 return False
             if group.desired_canaries and not group.promoted:
                 return False

@@ -58,7 +58,8 @@ class Reconciler:
                 decisions.append(GroupPass(facts, group, allocs).run())
             else:
                 decisions.append(stop_all(self.input.job, group.name, allocs, self.nodes))
-        if self.deployments.finish({decision.name: decision.settled for decision in decisions}):
+        replaced = (stop.alloc for decision in decisions for stop in decision.stops if stop.next_allocation)
+        if self.deployments.finish({decision.name: decision.settled for decision in decisions}, replaced):
             for decision in decisions:
                 decision.later.extend(decision.unasked)
         decisions.extend(

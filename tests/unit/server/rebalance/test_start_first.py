@@ -193,3 +193,19 @@ async def test_an_update_that_fits_nowhere_does_not_prevent_a_replacement(site, 
     await site.node("new", datacenter="new", attributes={"encamp.feature_level": "4"})
     await site.passes(8)
     assert [each.job_version for each in site.live("web")] == [1] and site.state.job("default", "web").stable
+
+
+async def test_an_allocation_that_moves_during_its_deployment_counts_once(site):
+    await site.join(3)
+    await site.run_and_settle(
+        sized(
+            "web", 2, 3000, update=UpdateStrategy(), migrate=replace(START_FIRST["migrate"], max_parallel=2)
+        )
+    )
+    moved, other = site.live("web")
+    await site.report(site.nodes[moved.node_id], moved, ClientStatus.RUNNING, healthy=True)
+    await site.report(site.nodes[other.node_id], other, ClientStatus.RUNNING, healthy=False)
+    await site.drain(moved.node_id)
+    await site.passes()
+    assert site.state.alloc(moved.id).terminal
+    assert site.state.latest_deployment("default", "web").status == "running"
