@@ -138,10 +138,10 @@ def misfits(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[st
     """Why a machine with this feature level, version and time may not join. Pure."""
     found, servers = [], [each.server for each in offer.servers]
     newest = max(servers, key=lambda each: each.feature_level)
-    if level > newest.feature_level or (offer.role == "server" and level < offer.feature_level):
-        advice = "install that version here" + (
-            ", or upgrade the servers first" if level > newest.feature_level else ""
-        )
+    # just after an upgrade, the servers' records can still be older than the cluster's level
+    is_too_new = level > max(newest.feature_level, offer.feature_level)
+    if is_too_new or (offer.role == "server" and level < offer.feature_level):
+        advice = "install that version here" + (", or upgrade the servers first" if is_too_new else "")
         found.append(f"it has version {version} of encamp, and the cluster has {newest.version}; {advice}")
     if abs(ahead_s := (wall_ns - offer.wall_ns) / NS_PER_S) > SKEW_MAX_S:
         way = "ahead of" if ahead_s > 0 else "behind"

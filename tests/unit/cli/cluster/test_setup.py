@@ -64,6 +64,15 @@ def test_a_machine_needs_a_fitting_version_and_clock(role, level, ahead_s, words
     assert len(found) == bool(words) and words in "".join(found)
 
 
+@pytest.mark.parametrize("role", ["node", "server"])
+def test_a_server_record_from_before_the_upgrade_refuses_nobody(role):
+    servers = (ServerPortList(server=ServerRecord(id="s", version="0.3.0", feature_level=3)),)
+    offer = JoinOffer(
+        role=role, node_pool="", region="", datacenter="", feature_level=4, wall_ns=0, servers=servers
+    )
+    assert not misfits(offer, 4, "0.4.0", 0)
+
+
 def write(machine, given=SECURE):
     choices, interface = configure.Choices("", "", "", False, False), configure.own_interface("127.0.0.9")
     return configure.configure(
