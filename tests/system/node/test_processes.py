@@ -158,16 +158,22 @@ def server_of_the_child(script):
     return server
 
 
+PF_FORKNOEXEC = 0x40
+
+
 def processes_with(marker: str) -> list[int]:
+    """The shells with this marker, without their children, which have the same command line until their `exec`."""
     found = []
     for entry in Path("/proc").iterdir():
         if not entry.name.isdecimal():
             continue
         try:
+            # the flags first: `exec` clears this one after it has replaced the command line
+            flags = int((entry / "stat").read_bytes().rpartition(b")")[2].split()[6])
             line = (entry / "cmdline").read_bytes()
         except OSError:
             continue
-        if line.startswith(b"/bin/sh\0-c\0") and marker.encode() in line:
+        if not flags & PF_FORKNOEXEC and line.startswith(b"/bin/sh\0-c\0") and marker.encode() in line:
             found.append(int(entry.name))
     return found
 
@@ -240,7 +246,6 @@ async def test_agent_and_supervisor_killed_together_leave_no_second_process(data
     )
     try:
         await asyncio.to_thread(child.stdout.readline)
-        # a shell that is about to start `sleep` is there twice for a moment
         await until(lambda: len(processes_with(marker)) == 3)
         supervisor = launch.pid_of(data_dir / "supervisor")
     finally:
