@@ -22,8 +22,7 @@ log = logging.getLogger("encamp.proxy")
 CONNECTIONS_MAX = 8192
 _ACCEPT_RETRY_S = 0.5
 #: connections accepted in one turn of the event loop. Caddy 2.6 dials for each waiting request, and hangs up when
-#: another
-#: connection has served it. If the proxy accepts more slowly than it relays, it finds only abandoned connections.
+#: another connection has served it. A proxy that accepts more slowly than it relays finds only abandoned connections.
 _ACCEPT_BATCH = 64
 
 

@@ -121,7 +121,7 @@ class LocalSearch:
                 else:
                     continue
                 if target >= 0 and self._allows(1):
-                    self.take(Step(id_, source, target, reason))
+                    self.apply(Step(id_, source, target, reason))
 
     def even(self, tolerance: float) -> None:
         """Relieve the fullest node, as long as another would still be less loaded with one of its allocations."""
@@ -133,7 +133,7 @@ class LocalSearch:
             for id_ in self._candidates(source, below):
                 group = self.on[source][id_]
                 if (target := self._search(group, source, below)) >= 0 and self._allows(1):
-                    self.take(Step(id_, source, target, EVEN))
+                    self.apply(Step(id_, source, target, EVEN))
                     heapq.heappush(heap, (-self.load.item(source), source))
                     break
 
@@ -254,14 +254,14 @@ class LocalSearch:
                         )
         return list(found.values())
 
-    def take(self, step: Step) -> None:
+    def apply(self, step: Step) -> None:
         self._shift(self.on[step.source][step.alloc_id], step.source, step.target)
         self._record(step)
 
     def undo(self) -> None:
         """Take back the last step."""
         id_, source, target, reason = self.steps[-1]
-        self.take(Step(id_, target, source, reason))
+        self.apply(Step(id_, target, source, reason))
         del self.steps[-2:]
 
     def replay(self, steps: list[Step]) -> None:
@@ -269,7 +269,7 @@ class LocalSearch:
         while self.steps:
             self.undo()
         for step in steps:
-            self.take(step)
+            self.apply(step)
 
     def _record(self, step: Step) -> None:
         """An allocation that the search moves twice goes directly to its last node."""

@@ -107,7 +107,7 @@ def _find(
         return search.steps + rest
     for source, targets in goal.pairs() if moves else ():
         for step in search.options(source, targets):
-            search.take(step)
+            search.apply(step)
             found = _find(search, goal, moves - 1, seen)
             search.undo()
             if found is not None:
