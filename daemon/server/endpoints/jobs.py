@@ -31,7 +31,7 @@ from daemon.server.context import ServerContext
 from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
-from daemon.server.ingress.status import route_warnings
+from daemon.server.ingress.status import Status, route_warnings
 from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.leader import Leader
@@ -375,7 +375,7 @@ class JobEndpoints:
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
         from daemon.server.why.job import why
-        from daemon.server.why.proxies import with_proxies
+        from daemon.server.why.traffic import with_proxies, with_routes
 
         quotes = call.rights.has("read-logs", call.target.namespace)
         current = None
@@ -388,6 +388,9 @@ class JobEndpoints:
             status = self._leader().autoscaler.status
             groups = (replace(each, autoscaling=status(call.target, each.group)) for each in answer.groups)
             answer = replace(answer, groups=tuple(groups))
+        if call.target.claims and self._context.is_leader():
+            routes = Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
+            answer = with_routes(answer, routes.of_job(call.target))
         return await with_proxies(answer, self._context.state, call.target, self._to_node)
 
 

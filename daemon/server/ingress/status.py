@@ -148,6 +148,12 @@ class Status:
             ),
         )
 
+    def of_job(self, job: Job) -> Iterator[tuple[str, RouteStatus]]:
+        """The job's routes, each with the name of its group."""
+        for backend in self._routes.backends.values():
+            if (backend.claim.namespace, backend.claim.job_id) == job.key:
+                yield backend.claim.group, self.route(backend)
+
     def _unreachable(self, backend: Backend) -> list[str]:
         id_ = backend.claim.route.id
         names = [

@@ -258,7 +258,7 @@ def queued_reason(state: State, job: Job) -> str:
     mine = (-job.priority, job.create_index)
     ahead = sum(1 for each in waiting if (-each.priority, each.create_index) < mine)
     return (
-        f"queued: {parent.id} has {_launch_count(running)} running (max_running is {parent.max_running}), and "
+        f"queued: {parent.id} has {running} (max_running is {parent.max_running}), and "
         f"{ahead} queued ahead of this one."
     )
 
@@ -269,11 +269,7 @@ def of_launches(state: State, parent: Job) -> str:
     kind = "periodic" if parent.periodic is not None else "parameterized"
     queued = f", {len(waiting)} queued" if waiting else ""
     limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
-    return f"the job is {kind}, with {_launch_count(running)} running{queued}{limit}{_due(state, parent)}."
-
-
-def _launch_count(count: int) -> str:
-    return "1 launch" if count == 1 else f"{count} launches"
+    return f"the job is {kind}, with {running}{queued}{limit}{_due(state, parent)}."
 
 
 def _due(state: State, parent: Job) -> str:
@@ -283,13 +279,16 @@ def _due(state: State, parent: Job) -> str:
     return f"; the next launch is due at {datetime.fromtimestamp(row.next_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def _launches(state: State, parent: Job) -> tuple[int, list[Job]]:
-    """How many launches of a job run, and those that have not begun."""
+def _launches(state: State, parent: Job) -> tuple[str, list[Job]]:
+    """A text about the launches that count towards max_running, and the launches that have not begun."""
     found = state.children(parent.namespace, parent.id)
     launched = [] if found is None else [state.job(parent.namespace, id_) for id_ in found.ids]
     live = [each for each in launched if each is not None and each.status != JobStatus.DEAD]
-    waiting = [each for each in live if each.status == JobStatus.PENDING and _not_begun(state, each)]
-    return len(live) - len(waiting), waiting
+    pending = [each for each in live if each.status == JobStatus.PENDING]
+    waiting = [each for each in pending if _not_begun(state, each)]
+    running, blocked = len(live) - len(pending), len(pending) - len(waiting)
+    text = "1 launch running" if running == 1 else f"{running} launches running"
+    return text + (f", {blocked} waiting for placement" if blocked else ""), waiting
 
 
 def _not_begun(state: State, job: Job) -> bool:

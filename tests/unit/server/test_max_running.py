@@ -232,3 +232,9 @@ async def test_the_launches_of_a_purged_parent_get_no_metrics(kit):
     assert await _of_jobs(kit.server, 10)
     await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="encode", purge=True))
     assert not await _of_jobs(kit.server, 10)
+
+
+async def test_a_launch_without_room_is_not_called_running(kit):
+    await kit.node()
+    ids = await queued(kit, 4, max_running=3)
+    assert "1 launch running, 2 waiting for placement" in (await kit.why(ids[-1])).headline

@@ -299,3 +299,17 @@ async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/unreachable"]
     await kit.do(api.INGRESS_APPROVE, id=kit.edge.id, revoke=True)
     assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == ["cluster/ingress"]
+
+
+async def test_job_why_names_an_unavailable_route(kit):
+    await kit.do(api.JOB_REGISTER, job=job())
+    await kit.serve(*await kit.until("the placement", lambda: kit.live("shop")))
+    assert (await kit.route(30)).instances == 1
+    assert (await kit.do(api.JOB_WHY, id="shop")).ok
+    await kit.do(api.INGRESS_APPROVE, id=kit.edge.id, revoke=True)
+    why = await kit.do(api.JOB_WHY, id="shop")
+    assert not why.ok and why.headline == "no allocations are missing, but a route has a problem."
+    assert (
+        f"route {HOST} is unavailable" in why.groups[0].lines[-1]
+        and "not approved" in why.groups[0].lines[-1]
+    )

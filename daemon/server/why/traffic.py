@@ -1,8 +1,9 @@
-"""Adds to `job why` what only nodes know: the problems of their proxies for the service mesh."""
+"""Adds to `job why` what keeps traffic from running allocations: the problems of routes and of the mesh's proxies."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from daemon.api.access import Caller, Role
 from daemon.api.base import IdQuery
 from daemon.api.connect import MESH_TRAFFIC, PROXY_ANSWER_S, PROXY_PROBLEM
+from daemon.api.ingress import RouteStatus
 from daemon.api.jobs import JobWhyResponse
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
@@ -39,15 +41,29 @@ async def with_proxies(answer: JobWhyResponse, state: State, job: Job, to_node: 
         for each, problem in zip(allocs, problems, strict=True)
         if problem
     }
+    return _with_problems(answer, "the service mesh", found)
+
+
+def with_routes(answer: JobWhyResponse, routes: Iterable[tuple[str, RouteStatus]]) -> JobWhyResponse:
+    """The answer with a line for each route that is unavailable although it has healthy instances."""
+    found = {
+        (group, f"route {route.id} is unavailable: {problem}")
+        for group, route in routes
+        if route.status == "unavailable" and route.instances
+        for problem in route.problems
+    }
+    return _with_problems(answer, "a route", found)
+
+
+def _with_problems(answer: JobWhyResponse, subject: str, found: set[tuple[str, str]]) -> JobWhyResponse:
+    """`found`: (group, line)."""
     if not found:
         return answer
     groups = tuple(
         replace(each, lines=(*each.lines, *(line for group, line in sorted(found) if group == each.group)))
         for each in answer.groups
     )
-    headline = (
-        "no allocations are missing, but the service mesh has a problem." if answer.ok else answer.headline
-    )
+    headline = f"no allocations are missing, but {subject} has a problem." if answer.ok else answer.headline
     return replace(answer, ok=False, headline=headline, groups=groups)
 
 
