@@ -109,8 +109,11 @@ class Collector:
         """Remove the oldest ended allocations, until the limits are met or no other may be removed."""
         async with self._lock:
             going, kept = collectable(self._ended(), self._limits)
+            # however many allocations run, the logs of the latest ended ones stay readable
+            limit = self._limits.gc_max_allocs
+            excess = min(len(self._runners) - limit, len(going) - limit // 2)
             # together: with a write of the local state for each, removals fall behind a steady flow of short jobs
-            if surplus := going[: max(0, len(self._runners) - self._limits.gc_max_allocs)]:
+            if surplus := going[: max(0, excess)]:
                 ids = [each.alloc_id for each in surplus]
                 log.info("removing terminated allocations beyond gc_max_allocs: %s", ", ".join(ids))
                 await self._remove(ids)

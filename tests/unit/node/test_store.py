@@ -470,3 +470,16 @@ async def test_a_purge_that_the_node_has_missed_runs_the_cleanup_for_a_limited_t
         server.forget(alloc_id)
         await until(lambda: alloc_id not in agent.runners)
     assert core.record.forced if cleanup == "1h" else core.tasks["after"].has_started
+
+
+async def test_a_node_that_runs_more_than_its_limit_keeps_the_latest_ended_allocations(data_dir):
+    server = Server()
+    limits = {"gc_max_allocs": 4, "gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+    async with running(data_dir, server, **limits) as agent:
+        live, ended = [server.place(make_job(make_task())) for _ in range(5)], []
+        for _ in range(3):
+            ended.append(server.place(make_job(make_task(config={}), type=JobType.BATCH, job_id="short")))
+            await server.status(ended[-1], ClientStatus.COMPLETE)
+            await until(lambda: agent.runners[ended[-1]].done.is_set() and agent._reporter.is_told(ended[-1]))
+        await agent._collector.collect_needed()
+        assert set(agent.runners) == {*live, *ended[1:]}
