@@ -15,6 +15,10 @@ HOUR = 60 * MINUTE
 STOP_FIRST, START_FIRST = "stop-first", "start-first"
 
 
+#: the properties of a node that constraints, affinities and spreads can name, besides `attr.*` and `meta.*`.
+NODE_TARGETS = ("node.unique.id", "node.unique.name", "node.datacenter", "node.class", "node.pool")
+
+
 class Constraint(Wire, frozen=True, kw_only=True):
     """Hard filter: `l_target OPERAND r_target`, e.g. `${attr.kernel.name}` = `linux`."""
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.problem import Report
 from daemon.model.patterns import compile_re2
-from daemon.model.policies import Constraint
+from daemon.model.policies import NODE_TARGETS, Constraint
 
 COMPARISONS = ("=", "==", "is", "!=", "not", "<", "<=", ">", ">=")
 OPERATORS = (
@@ -25,6 +25,7 @@ OPERATORS = (
     "distinct_property",
 )
 _NEEDS_VALUE = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
+_TARGET = re.compile(rf"\$\{{((attr|meta|device)\.[^}}]+|{'|'.join(map(re.escape, NODE_TARGETS))})\}}")
 _VERSION = re.compile(r"\s*(=|==|!=|>|>=|<|<=|~>)?\s*v?\d+(\.\d+)*([-+.][0-9A-Za-z.+-]*)?\s*")
 _SEMVER = re.compile(r"\s*(=|==|!=|>|>=|<|<=)?\s*v?\d+(\.\d+){0,2}(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?\s*")
 
@@ -62,6 +63,8 @@ def check_comparison(
         report.warn(
             "attribute", f'"{left}" is plain text, the same on every node', f"write ${{{left.lstrip('$')}}}"
         )
+    check_target("attribute", left, report)
+    check_target("value", right, report)
     if operand in ("is_set", "is_not_set"):
         report.need(not right, "value", f"{operand} takes no value")
     elif operand in _NEEDS_VALUE:
@@ -78,6 +81,15 @@ def check_comparison(
         report.warn("value", message, f"remove the {what}; encamp checks by itself which nodes can run a job")
     if right and "${" not in right:
         _check_value(operand, right, report)
+
+
+def check_target(key: str, text: str, report: Report) -> None:
+    """Warn about a `${...}` that has no value during placement."""
+    if "${" in text and not _TARGET.fullmatch(text):
+        known = ", ".join(f"${{{each}}}" for each in ("attr.NAME", "meta.NAME", *NODE_TARGETS))
+        report.warn(
+            key, f'the scheduler cannot resolve "{text}"', f"write plain text, or exactly one of {known}"
+        )
 
 
 def _check_value(operand: str, right: str, report: Report) -> None:
@@ -109,6 +121,7 @@ def _check_distinct(each: Constraint, report: Report, in_task: bool) -> None:
         report.need(right in ("", "true", "false"), "value", "distinct_hosts must be true or false")
         return
     report.need(bool(left), "attribute", "distinct_property needs an attribute")
+    check_target("attribute", left, report)
     if right:
         whole = right.isascii() and right.isdigit() and int(right) >= 1
         report.need(whole, "value", f'distinct_property takes a count of at least 1, not "{right}"')

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from daemon.jobspec.rules.constraints import OPERATORS, check_comparison
+from daemon.jobspec.rules.constraints import OPERATORS, check_comparison, check_target
 from daemon.jobspec.rules.problem import Report
 from daemon.model.enums import JobType
 from daemon.model.job import Job
@@ -51,6 +51,7 @@ def check_spreads(spreads: Sequence[Spread], report: Report) -> None:
         inner.need(
             target, "attribute", "a spread needs an attribute whose value differs between nodes", advice
         )
+        check_target("attribute", each.attribute, inner)
         inner.need(1 <= each.weight <= 100, "weight", f"weight must be between 1 and 100, not {each.weight}")
         percents = [target.percent for target in each.spread_target]
         inner.need(all(0 <= percent <= 100 for percent in percents), "", "percent must be between 0 and 100")

@@ -13,17 +13,13 @@ import numpy as np
 from daemon.fleet.columns import Codes, Column, Mask
 from daemon.fleet.fleet import Fleet
 from daemon.model.node import Node
-from daemon.model.policies import Constraint
+from daemon.model.policies import NODE_TARGETS, Constraint
 from daemon.scheduler.fit.operators import canonical, holds
 
 _CACHED = 512
-_NODE_COLUMNS = {
-    "node.unique.id": "node_id",
-    "node.unique.name": "node_name",
-    "node.datacenter": "datacenter",
-    "node.class": "node_class",
-    "node.pool": "pool",
-}
+_NODE_COLUMNS = dict(
+    zip(NODE_TARGETS, ("node_id", "node_name", "datacenter", "node_class", "pool"), strict=True)
+)
 
 
 def key_of(target: str) -> str | None:

@@ -105,3 +105,21 @@ def test_the_defaults_that_json_clients_fill_in_cause_no_warning():
     assert ineffective(parse_job(json.dumps(job), json=True)) == []
     tcp["Path"] = "/health"
     assert ineffective(parse_job(json.dumps(job), json=True)) == ["path"]
+
+
+@pytest.mark.parametrize(
+    ("name", "keys"),
+    [
+        ("constraint", 'attribute = "%s"; value = "a"'),
+        ("constraint", 'attribute = "${meta.a}"; value = "%s"'),
+        ("constraint", 'distinct_property = "%s"'),
+        ("affinity", 'attribute = "%s"; value = "a"'),
+        ("spread", 'attribute = "%s"'),
+    ],
+)
+def test_a_target_that_the_scheduler_cannot_resolve_causes_a_warning(name, keys):
+    def warns(target):
+        return "cannot resolve" in render(read(group=block(name, keys % target)).diagnostics)
+
+    assert all(map(warns, ("${NOMAD_META_a}", "${node.name}", "${meta.a}-${meta.b}")))
+    assert not any(map(warns, ("${node.unique.name}", "${attr.cpu.arch}", "${meta.a}")))
