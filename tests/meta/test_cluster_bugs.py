@@ -19,6 +19,7 @@ QUICKLY_CAUGHT = (
     "skip an fsync",
     "wait for no restart",
     "revive nothing",
+    "derive the routes only once",
     "crash in the runner of an allocation",
     "no re-check of a plan",
     "count by the wall clock",

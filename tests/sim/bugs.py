@@ -37,6 +37,7 @@ from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.endpoints import heartbeat as heartbeat_endpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
+from daemon.server.ingress.routes import RouteController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion import controller as rollout_controller
 from daemon.server.nodes import controller as node_controller
@@ -258,6 +259,7 @@ BUGS = {
     "stop what has an unhealthy driver": Bug(
         Check, "is_about_driver", lambda real: False, "is healthy, and is stopped", 1, "slow_restarts"
     ),
+    "derive the routes only once": Bug(RouteController, "observe", _drop, "instead of", 1, "ingress"),
     "revive nothing": Bug(apply_nodes, "revive", _drop, "stays lost", 1, "late_returns"),
     "revive what was replaced": Bug(
         revival, "_is_wanted", lambda real: lambda *_: True, "is wanted running", 60, "late_returns"

@@ -38,6 +38,7 @@ PLANS = {
     "dependencies": Plan(scenario="dependencies", nodes=3, virtual_s=50.0, faults=6, operations=0),
     "multiregion": Plan(scenario="multiregion", nodes=2, virtual_s=60.0, faults=6, operations=0),
     "autoscaling": Plan(scenario="autoscaling", nodes=3, virtual_s=130.0, faults=8, operations=0),
+    "ingress": Plan(scenario="ingress", nodes=3, virtual_s=60.0, faults=8, operations=0),
     "alerts": Plan(scenario="alerts", operations=60, recovery_s=400.0),
     "alerts_short": Plan(scenario="alerts", nodes=2, virtual_s=40.0, faults=6, operations=10),
     "quotas_short": Plan(scenario="quotas", virtual_s=24.0, faults=1, operations=50),

@@ -24,6 +24,7 @@ from tests.sim.catalog import catalog
 from tests.sim.csi import csi_volumes
 from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
+from tests.sim.ingress import ingress
 from tests.sim.jobs import make_checked, make_job
 from tests.sim.moves import moving_volumes
 from tests.sim.multiregion import multiregion
@@ -357,6 +358,7 @@ SCENARIOS = {
         multiregion,
         alerts,
         autoscaling,
+        ingress,
         quotas,
         csi_volumes,
         moving_volumes,

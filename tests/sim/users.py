@@ -187,9 +187,9 @@ class Users:
 
     # for scenarios
 
-    def submit(self, request, method=api.JOB_REGISTER):
-        """One more call, made until somebody takes it."""
-        self._do(lambda: self._insist(method, request))
+    def submit(self, request, method=api.JOB_REGISTER, refusal=""):
+        """One more call, made until somebody takes it. `refusal`: words of an error that is expected."""
+        self._do(lambda: self._insist(method, request, refusal))
 
     def toggle_drain(self, node_id):
         """Begin a drain, or end it."""
@@ -218,7 +218,7 @@ class Users:
             request = api.NodeEligibilityRequest(node_id=node_id, eligibility="eligible")
             await self._insist(api.NODE_ELIGIBILITY, request)
 
-    async def _insist(self, method, request):
+    async def _insist(self, method, request, refusal=""):
         # known by its identity, it may be sent as often as it takes
         self._marks += 1
         request = WriteIds(f"insisting{self._marks}").sign(request)
@@ -233,6 +233,8 @@ class Users:
             except Conflict:
                 break
             except InvalidInput as error:
+                if refusal and refusal in error.message:
+                    break
                 # a server that has just started may not have heard of the other region yet
                 if "there is no region" not in error.message:
                     self.world.violated(f"{method.name} was refused: {error}")

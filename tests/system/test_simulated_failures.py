@@ -16,6 +16,7 @@ pytestmark = pytest.mark.timeout(600)
         "late_returns",
         "moving_volumes",
         "rebalancing",
+        "ingress",
     ],
 )
 def test_a_cluster_survives(name):
