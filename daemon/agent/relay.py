@@ -12,10 +12,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
+from msgspec.structs import replace
+
 from daemon.aio.scope import Scope
 from daemon.api.access import MANAGER, Entry, OwnNode, Role, refuse
 from daemon.api.acl import ACL_CHECK, CheckRequest
+from daemon.api.base import Query
 from daemon.api.catalog import OPERATIONS
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Call, Dispatcher
@@ -25,6 +29,7 @@ from daemon.rpc.peer import CALLS_MAX
 POLL_S = 2.0
 #: HTTP requests that are forwarded at once; the node's own calls need the rest of its connection.
 HTTP_CALLS_MAX = CALLS_MAX // 2
+_RESENDS = 3
 
 
 def relay_to(server: Client, dispatcher: Dispatcher, operator: Client | None = None) -> None:
@@ -60,14 +65,38 @@ class Relay:
             )
         self._http_calls += 1
         try:
-            if not _is_beyond_basic(call):
-                return await call.forward(self._operator, request, call.timeout_s)
-            # nothing may wait between this check and the forwarding, or the server could be another one
-            while not (self._node.connected and self._judging == self._node.connections):
-                await self._need_judge(call)
-            return await call.forward(self._node, request, call.timeout_s)
+            return await self._forward_http(request, call)
+        except Unavailable as error:
+            has_id = call.operation.served_by == "server" and getattr(request, "write_id", None) is not None
+            if call.operation.is_stream or not (
+                error.details.get("lost") and call.operation.may_retry(has_id=has_id)
+            ):
+                raise
+            return await self._resend(request, call, error)
         finally:
             self._http_calls -= 1
+
+    async def _resend(self, request: Any, call: Call, lost: Unavailable) -> Any:
+        """A node changes its server in an election, and HTTP clients cannot repeat a write safely."""
+        if isinstance(request, Query) and request.min_query_index:
+            # the whole wait again would exceed the caller's deadline
+            request = replace(request, max_query_time_ns=NS_PER_S)
+        for _ in range(_RESENDS):
+            try:
+                return await self._forward_http(request, call)
+            except Unavailable as error:
+                if not error.details.get("lost"):
+                    break
+        # a later error would hide that the first attempt may have taken effect
+        raise lost
+
+    async def _forward_http(self, request: Any, call: Call) -> Any:
+        if not _is_beyond_basic(call):
+            return await call.forward(self._operator, request, call.timeout_s)
+        # nothing may wait between this check and the forwarding, or the server could be another one
+        while not (self._node.connected and self._judging == self._node.connections):
+            await self._need_judge(call)
+        return await call.forward(self._node, request, call.timeout_s)
 
     async def _need_judge(self, call: Call) -> None:
         """Raises PermissionDenied for an older server, which would give the request the rights of this agent's key."""

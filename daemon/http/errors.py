@@ -21,7 +21,7 @@ from daemon.model.server import ServerHealth, upgrade_advice
 
 #: the text of the routes that a node answers.
 UNKNOWN_ALLOCATION = 'Unknown allocation "{id}"'
-OUTCOME_UNKNOWN = "a change may or may not have taken effect: repeat the request"
+OUTCOME_UNKNOWN = "a change may or may not have taken effect: check before you repeat it"
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
