@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import EvalStatus
+from daemon.model.enums import EvalStatus, NodeStatus
 from daemon.model.health import health_rules
 from daemon.model.policies import HOUR, MINUTE
 from daemon.model.rebalance import CANCELED, FAILED, RUNNING, AutoRebalance, Move, Rebalance
@@ -30,6 +30,7 @@ AT_ONCE, WINDOW = 64, 512
 #: how long a lost node pauses automatic rebalancing.
 LOSS_NS = 10 * MINUTE
 CHANGED = "stopped or replaced meanwhile"
+NODE_DOWN = "the planned node went down"
 NO_ROOM = "the scheduler could not use the planned node"
 
 
@@ -70,6 +71,8 @@ def _outcome(state: State, old: Allocation, age_ns: int, result: Step) -> str | 
     group = job.group(old.task_group) if job is not None else None
     if job is None or group is None or job.stop or old.desired_transition.migrate:
         return CHANGED
+    if (node := state.node(old.desired_transition.to_node)) is not None and node.status == NodeStatus.DOWN:
+        return NODE_DOWN
     new = _replacement(state, old)
     if new is None:
         evaluations = state.evals_by_job(*job.key)

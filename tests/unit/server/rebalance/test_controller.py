@@ -8,12 +8,14 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.policies import EphemeralDisk, MigrateStrategy
 from daemon.model.rebalance import Move
 from daemon.model.service import Health, Service
 from daemon.scheduler.rebalance.movable import movable
-from daemon.server.rebalance.rules import NO_ROOM, budget
+from daemon.server.rebalance.rules import NO_ROOM, NODE_DOWN, budget
+from daemon.state.commands import NodeStatusUpdate
 from tests.support.httpkit import HttpKit
 from tests.support.movekit import START_FIRST, sized
 from tests.support.servicekit import instance, offer
@@ -152,3 +154,15 @@ async def test_allocations_beyond_a_lowered_count_do_not_let_more_move_at_once(s
     job = site.state.job("default", "web")
     lowered = replace(job, task_groups=(replace(job.task_groups[0], count=2),))
     assert movable(site.state, lowered, site.live("web"), set(), 0, is_automatic=False).at_once == 1
+
+
+async def test_a_move_to_a_node_that_goes_down_says_so(site):
+    await grow(site, sized("web", 2, **START_FIRST))
+    before, [move] = site.live("web"), await planned(site)
+    await start(site)
+    await site.passes(healthy=None)
+    down = NodeStatusUpdate(time_ns=site.state.time_ns, node_ids=(move.node_id,), status=NodeStatus.DOWN)
+    await site.server.context.propose(down)
+    await site.until("the loss of the replacement", lambda: len(site.live("web")) == 2)
+    assert (await progress(site)).skipped == {NODE_DOWN: 1}
+    assert {each.id for each in site.live("web")} == {each.id for each in before}
