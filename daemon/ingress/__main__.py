@@ -44,7 +44,7 @@ class Ingress:
         self._log = AccessLog()
         self._log_fd = caddy.log_pipe(lambda data: self._log.feed(data, monotonic()))
         self._taken_s = monotonic()
-        self._problem = ""
+        self._problem = self._crash = ""
         #: whether Caddy accepts each certificate of a variable. One that it rejects would fail the whole reload.
         self._accepted: dict[KeyPair, bool] = {}
 
@@ -71,10 +71,12 @@ class Ingress:
             release=encamp.__version__,
         )
         if with_statistics:
-            report, self._taken_s = (
-                replace(report, requests=self._log.take(), seconds=now_s - self._taken_s),
-                now_s,
+            requests, unforwarded = self._log.take()
+            seconds = now_s - self._taken_s
+            report = replace(
+                report, requests=requests, unforwarded=unforwarded, seconds=seconds, crash=self._crash
             )
+            self._taken_s, self._crash = now_s, ""
         return report
 
     async def run(self) -> None:
@@ -85,11 +87,23 @@ class Ingress:
             try:
                 async with caddy.running(self._site.settings, "run", BASE, self._log_fd) as process:
                     if (code := await first(process.wait(), self._follow(process.pid))) is not None:
-                        self._fail(f"Caddy has exited with code {code}: {self._log.last_message}")
+                        self._exited(code)
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
             self._loaded = Table()
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
+
+    def _exited(self, code: int) -> None:
+        """The restart is quicker than the agent's next question, so the reason is kept beyond it."""
+        how = (
+            f"was killed by signal {-code}"
+            if code < 0
+            else f"has exited with code {code}: {self._log.last_message}"
+        )
+        self._crash = f"Caddy {how}"
+        self._fail(self._crash)
+        for each in self._loaded.config.frontends:
+            self._log.add_error(each.route.id, self._crash, monotonic())
 
     def _fail(self, problem: str) -> None:
         if problem != self._problem:

@@ -1,6 +1,7 @@
 """Counts the requests of each route in Caddy's log, which is not stored. Pure."""
 
 from collections import defaultdict
+from contextlib import suppress
 
 import msgspec
 
@@ -8,12 +9,15 @@ from daemon.model.ingress import Requests
 
 _LINE_MAX = 1 << 16
 _ERROR_KEPT_S = 300
+#: browsers cancel many requests sooner than this, without any fault of the service.
+_PATIENT_US = 1_000_000
 
 
 class _Line(msgspec.Struct, gc=False):
     logger: str = ""
     msg: str = ""
-    #: the id of the route, a space, and why Caddy has failed to forward the request.
+    #: the id of the route. For a forwarded request also, after spaces: the ms until the instance's headers, if it has
+    #: sent any, and Caddy's error.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -31,6 +35,7 @@ class AccessLog:
         self.last_message = ""
         self._rest = b""
         self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
+        self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
@@ -41,26 +46,44 @@ class AccessLog:
                 line = _decode(text)
             except ValueError:
                 line = _Line(msg="" if text.startswith(b"{") else text.decode(errors="replace"))
-            if not line.user_id:
-                if line.msg and not line.logger.startswith(("admin.api", "http.log.")):
-                    self.last_message = line.msg[:300]
-                continue
-            id_, _, error = line.user_id.partition(" ")
-            if error:
-                self._errors[id_] = now_s, f"status {line.status}: {error[:200]}"
-            counts = self._counts[id_]
-            counts[0] += 1
-            counts[1] += line.status >= 500
-            if line.status >= 200:
-                duration_us = line.duration // 1000
-                counts[2] += 1
-                counts[3] += duration_us
-                counts[4] = max(counts[4], duration_us)
+            if line.user_id:
+                self._count(line, now_s)
+            elif line.msg and not line.logger.startswith(("admin.api", "http.log.")):
+                self.last_message = line.msg[:300]
 
-    def take(self) -> dict[str, Requests]:
-        """The requests since the last call."""
-        found = {id_: Requests(*each) for id_, each in self._counts.items()}
+    def _count(self, line: _Line, now_s: float) -> None:
+        id_, is_forwarded, rest = line.user_id.partition(" ")
+        headers_ms, _, error = rest.partition(" ")
+        counts, duration_us = self._counts[id_], line.duration // 1000
+        counts[0] += 1
+        counts[1] += line.status >= 500
+        if not is_forwarded:
+            self._unforwarded[id_] += 1
+        elif error:
+            self.add_error(id_, f"status {line.status}: {error}", now_s)
+        elif line.status < 200:
+            if headers_ms:
+                return  # a WebSocket, for which Caddy 2.6 logs no status
+            if duration_us >= _PATIENT_US:
+                self.add_error(
+                    id_, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
+                )
+        elif not duration_us:
+            # newer versions of Caddy log no duration for an interrupted response
+            with suppress(ValueError, OverflowError):
+                duration_us = int(float(headers_ms) * 1000)
+        counts[2] += 1
+        counts[3] += duration_us
+        counts[4] = max(counts[4], duration_us)
+
+    def add_error(self, id_: str, text: str, now_s: float) -> None:
+        self._errors[id_] = now_s, text[:200]
+
+    def take(self) -> tuple[dict[str, Requests], dict[str, int]]:
+        """The requests since the last call, and how many of them Caddy has refused or redirected."""
+        found = {id_: Requests(*each) for id_, each in self._counts.items()}, dict(self._unforwarded)
         self._counts.clear()
+        self._unforwarded.clear()
         return found
 
     def errors(self, now_s: float) -> dict[str, str]:

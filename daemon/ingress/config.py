@@ -123,14 +123,14 @@ def _when(match: Json, *handlers: Json) -> Json:
     return {"match": [match], "handle": handlers, "terminal": True}
 
 
-def _logged(id_: str, *routes: Json) -> list[Json]:
-    """Put the route's id and the error, if any, into `user_id`: Caddy 2.6 can set no other field of its access log."""
-    label = {
-        "handler": "map",
-        "destinations": ["{http.auth.user.id}"],
-        "defaults": [id_ + " {http.error.message}"],
-    }
-    return [each | {"handle": (label, *each["handle"])} for each in routes]
+def _logged(id_: str, *routes: Json) -> Iterator[Json]:
+    """Put what access_log.py needs into `user_id`: Caddy 2.6 can set no other field of its access log."""
+    for each in routes:
+        text = id_
+        if each["handle"][-1]["handler"] == "reverse_proxy":
+            text += " {http.reverse_proxy.upstream.latency_ms} {http.error.message}"
+        label = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [text]}
+        yield each | {"handle": (label, *each["handle"])}
 
 
 def _respond(status: int, body: str, headers: Json | None = None) -> Json:

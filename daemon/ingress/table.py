@@ -27,6 +27,10 @@ class Report(Wire, frozen=True, kw_only=True):
     errors: dict[str, str] = {}
     #: by route, since the agent has last asked for statistics.
     requests: dict[str, Requests] = {}
+    #: those of them that Caddy has refused or redirected.
+    unforwarded: dict[str, int] = {}
     seconds: float = 0.0
+    #: why Caddy has exited in that time, if it has.
+    crash: str = ""
     #: the version of encamp that the process runs.
     release: str = ""

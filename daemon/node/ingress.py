@@ -141,6 +141,8 @@ class NodeIngress:
         self._report = replace(self._report, version=report.version, problem=problem, errors=report.errors)
 
     def _count(self, report: Report) -> None:
+        if report.crash not in ("", self._report.problem):
+            log.warning("%s", report.crash)
         totals = {}
         for frontend in self._table.config.frontends:
             key = frontend.namespace, frontend.job_id, frontend.route.id
@@ -149,7 +151,10 @@ class NodeIngress:
                 totals[key] = totals[key].merged(Bucket(*new))
                 self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
         self.totals = totals
-        rates = {id_: each.total / report.seconds for id_, each in report.requests.items()}
+        rates = {
+            id_: (each.total - report.unforwarded.get(id_, 0)) / report.seconds
+            for id_, each in report.requests.items()
+        }
         failing = dict.fromkeys(self._report.failing, True)
         failing |= {id_: each.errors == each.total for id_, each in report.requests.items()}
         self._report = replace(self._report, rates=rates, failing=tuple(filter(failing.get, report.errors)))

@@ -17,6 +17,8 @@ class Handler(BaseHTTPRequestHandler):
         if key := self.headers["Sec-WebSocket-Key"]:
             return self.echo(key)
         size = len(self.rfile.read(int(self.headers["Content-Length"] or 0)))
+        if self.path == "/hang":
+            self.rfile.read()
         if self.path == "/drop":
             Handler.dropped += 1
             self.close_connection = True

@@ -73,7 +73,9 @@ def check_route(route: Route, report: Report) -> None:
     advice = 'write a name such as "shop.example.com", in ASCII, without a scheme, port or wildcard'
     for key, host in (("host", route.host), *(("redirect_from", each) for each in route.redirect_from)):
         report.need(bool(_HOST.fullmatch(host)), key, f"{host[:260]!r} is not a valid host name", advice)
-    advice = 'write a prefix such as "/api", which also matches all paths below it'
+    advice = (
+        'write a prefix such as "/api", of ASCII letters, digits and ._~@:+=,-; it matches all paths below it'
+    )
     report.need(
         bool(_PATH.fullmatch(route.path)), "path", f"{route.path[:260]!r} is not a valid path", advice
     )

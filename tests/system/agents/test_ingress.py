@@ -271,6 +271,11 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
     assert shop.once("/drop", b"order")["status"] == 502 and shop.once()["dropped"] == 1
     assert shop.once("/drop")["status"] == 502 and 2 <= shop.once()["dropped"] <= 7
     says(node, "status 502: EOF", "route", "status", SHOP)
+    assert "Timeout" in Browser(desk, node, timeout=3).once("/hang")["status"]
+    says(node, "a client gave up", "route", "status", SHOP)
+    caddies(node)[0].kill()
+    says(node, "ago, Caddy was killed by signal 9", "route", "status", SHOP)
+    shop.wait()
     if not node.shell(CADDY, "version").lstrip("v").startswith("2.6"):
         shop.request("PUT", "/", b"a" * 9000, {"Content-Length": "9001"})
         response = shop.getresponse()

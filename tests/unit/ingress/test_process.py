@@ -16,14 +16,14 @@ from tests.support.banks import bank
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
 
 
-def line(route="a.com", status=200, error=""):
+def line(route="a.com", status=200, error="", headers_ms="1.5", **fields):
     found = {
         "logger": "http.log.access",
-        "user_id": route and f"{route} {error}",
+        "user_id": route and f"{route} {headers_ms} {error}",
         "status": status,
         "duration": 500_000_000,
     }
-    return json.dumps(found | {"msg": "handled request"}).encode() + b"\n"
+    return json.dumps(found | {"msg": "handled request"} | fields).encode() + b"\n"
 
 
 async def respond(wire, **pools):
@@ -62,11 +62,11 @@ def test_requests_and_errors_count_for_their_route():
     data = line() + line("a.com/api", 502, "no route to host") + line("a.com/api", 101) + line("")
     for at in range(0, len(data), 7):
         log.feed(data[at : at + 7], 0)
-    assert log.take() == {
+    assert log.take()[0] == {
         "a.com": Requests(1, 0, 1, 500000, 500000),
         "a.com/api": Requests(2, 1, 1, 500000, 500000),
     }
-    assert not log.take() and not log.last_message
+    assert not log.take()[0] and not log.last_message
     assert log.errors(2) == {"a.com/api": "2 s ago, status 502: no route to host"}
 
 
@@ -82,4 +82,29 @@ async def test_damaged_input_is_survived(seed):
     for _ in range(100):
         assert len(await respond(damaged(dns.message.make_query("p.x", "SRV", id=1).to_wire()), p=[A])) <= 1
         log.feed(damaged(line()) + b"\n" + line(), 0)
-        assert log.take()["a.com"].total in (1, 2)
+        assert log.take()[0]["a.com"].total in (1, 2)
+
+
+@pytest.mark.parametrize(
+    ("fields", "duration_us", "error"),
+    [
+        ({"status": 0}, 0, ""),
+        ({"status": 0, "headers_ms": ""}, 500_000, ""),
+        ({"status": 0, "headers_ms": "", "duration": 3 * 10**9}, 3_000_000, "gave up after 3 s"),
+        ({"duration": 0}, 1500, ""),
+    ],
+)
+def test_abandoned_and_interrupted_requests_have_a_latency_and_websockets_have_none(
+    fields, duration_us, error
+):
+    log = AccessLog()
+    log.feed(line(**fields), 0)
+    assert log.take() == ({"a.com": Requests(1, 0, bool(duration_us), duration_us, duration_us)}, {})
+    assert error in str(log.errors(0)) and bool(error) == bool(log.errors(0))
+
+
+def test_refused_requests_are_counted_separately():
+    log = AccessLog()
+    log.feed(line() + line(status=403) + line(status=403, user_id="a.com"), 0)
+    requests, unforwarded = log.take()
+    assert (requests["a.com"].total, unforwarded, log.take()) == (3, {"a.com": 1}, ({}, {}))
