@@ -7,6 +7,8 @@ the child with the highest priority is first, then the oldest. So a hundred thou
 the broker nor delay other jobs. The queue stores nothing outside the state. A child that has not started has a pending
 evaluation and no allocation, so after a restart it gets its old position in the queue again.
 
+The limit of a purged parent is None. Its line keeps the last one; a new leader takes the number of children that run.
+
 Invariants (`check_invariants`): a parent is in the round exactly when it has a waiting evaluation and a free place.
 """
 
@@ -27,7 +29,7 @@ WINDOW = 256
 class _Line:
     """The children of one parent. `waiting`: (-priority, create index, eval id); some entries may be stale."""
 
-    limit: int = 0
+    limit: int = 1
     waiting: list[tuple[int, int, str]] = field(default_factory=list)
     begun: set[str] = field(default_factory=set)
 
@@ -50,7 +52,7 @@ class RunQueue:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def add(self, evaluation: Evaluation, parent_id: str, limit: int) -> bool:
+    def add(self, evaluation: Evaluation, parent_id: str, limit: int | None) -> bool:
         """Add the evaluation of a child. Returns False when the child has started already, and need not wait."""
         key = (evaluation.namespace, parent_id)
         line = self._line(key, limit)
@@ -62,11 +64,13 @@ class RunQueue:
         self._settle(key, line)
         return True
 
-    def begun(self, namespace: str, parent_id: str, child_id: str, limit: int) -> None:
+    def begun(self, namespace: str, parent_id: str, child_id: str, limit: int | None) -> None:
         """Record a child that has started already, when the queue is filled from the state."""
         key = (namespace, parent_id)
         line = self._line(key, limit)
         line.begun.add(child_id)
+        if limit is None:
+            line.limit = len(line.begun)
         self._settle(key, line)
 
     def over(self, namespace: str, parent_id: str, child_id: str) -> None:
@@ -140,11 +144,12 @@ class RunQueue:
                 key=key,
             )
 
-    def _line(self, key: JobKey, limit: int) -> _Line:
+    def _line(self, key: JobKey, limit: int | None) -> _Line:
         line = self._lines.get(key)
         if line is None:
             line = self._lines[key] = _Line()
-        line.limit = limit
+        if limit is not None:
+            line.limit = limit
         return line
 
     def _drop_stale(self, line: _Line) -> None:

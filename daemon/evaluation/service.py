@@ -210,7 +210,7 @@ class EvaluationService:
         if job is None or not job.parent_id or job.stop:
             return False
         parent = self._state.job(job.namespace, job.parent_id)
-        return self.launches.add(evaluation, job.parent_id, parent.max_running if parent is not None else 0)
+        return self.launches.add(evaluation, job.parent_id, parent.max_running if parent else None)
 
     def _observe_launched(self, jobs: Sequence[tuple[Job | None, Job | None]]) -> None:
         """Free the places of launched jobs that have ended, and start the next ones."""
@@ -237,7 +237,7 @@ class EvaluationService:
             evals = self._state.evals_by_job(*job.key)
             if job.status == JobStatus.RUNNING or any(e.status != EvalStatus.PENDING for e in evals):
                 parent = self._state.job(job.namespace, job.parent_id)
-                limit = parent.max_running if parent is not None else 0
+                limit = parent.max_running if parent else None
                 self.launches.begun(job.namespace, job.parent_id, job.id, limit)
 
     def _reset(self) -> None:

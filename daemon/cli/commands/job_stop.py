@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from daemon.api.allocs import ALLOC_LIST
+from daemon.api.job_list import JOB_LIST, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
@@ -17,14 +18,15 @@ from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, TaskStateName
-from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.enums import ClientStatus, JobStatus, TaskStateName
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 
 
 @command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-purge", is_flag=True, help="Delete the job, with its versions and its history.")
+@option("-launches", is_flag=True, help="Also stop the running and queued launches of the job.")
 @option("-detach", is_flag=True, help="Do not wait until the job has stopped.")
 @option("-yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
 @option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
@@ -36,6 +38,7 @@ def stop(
     session: Session,
     job: str,
     purge: bool,
+    launches: bool,
     detach: bool,
     yes: bool,
     everywhere: bool,
@@ -51,35 +54,71 @@ def stop(
     if stub.id != job and not yes:
         _confirm(job, stub.id)
     at: dict[str, Any] = {"namespace": stub.namespace}
-    stopped = session.call(JOB_GET, id=stub.id, **at).job
-    _warn_of_volumes(session, stopped)
-    wish = {**at, "id": stub.id, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
-    wish["global_"] = everywhere and stopped.multiregion is not None
+    found = session.call(JOB_GET, id=stub.id, **at)
+    _warn_of_volumes(session, found.job)
+    common = {**at, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
+    wish = {**common, "id": stub.id, "global_": everywhere and found.job.multiregion is not None}
+    if launches and wish["global_"]:
+        raise InvalidInput(
+            "-launches works in one region; run the command with each -region instead of -global"
+        )
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
     answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
+    started = _stop_launches(session, stub.id, common) if launches else []
+    if not launches and (left := found.children) and (left.running or left.pending):
+        session.console.warn(
+            f"the job's launches continue ({left.running} running, {left.pending} pending); to stop them, "
+            f"{'run the job again, and ' if purge else ''}repeat this command with -launches"
+        )
     if detach:
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
-    follower = follow.Follower(session, stub.namespace, verbose=verbose)
-    if answer.eval_id:
-        verdict = follower.evaluation(answer.eval_id)
-        if verdict.exit_code == 1:
-            return follower.end(verdict).exit_code
-    follower.allocs = session.call(ALLOC_LIST, job=stub.id, **at).allocations
-    verdict = follower.stopping(stopped)
-    unheard = [each for each in follower.allocs if _may_still_run(each)]
-    if unheard:
-        nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
-        count = many(len(unheard), "allocation")
-        session.console.warn(
-            f"{count} may still run: no heartbeat from {nodes}. The tasks stop when their node reconnects"
-        )
-    if purge and verdict.exit_code == 0:
+    codes = [_wait(session, session.call(JOB_GET, id=id_, **at).job, "", verbose) for id_ in started]
+    code = max([*codes, _wait(session, found.job, answer.eval_id, verbose)])
+    if purge and code == 0:
         session.call(JOB_DEREGISTER, purge=True, **wish)
     elif purge:
         session.console.warn(
             f'job "{stub.id}" is not purged, because it still runs; try again when it has stopped, or kill its '
             "tasks with `-purge -detach -no-shutdown-delay`"
+        )
+    return code
+
+
+def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> list[str]:
+    """Returns the ids of the launches that have not ended yet."""
+
+    def listed() -> list[JobStub]:
+        pages = session.pages(JOB_LIST, parent=parent, namespace=common["namespace"])
+        return [each for page in pages for each in page.jobs]
+
+    found, started = listed(), []
+    live = [each for each in found if each.status != JobStatus.DEAD]
+    # from the end of the queue, so that no stop lets another launch start
+    for each in sorted(
+        live, key=lambda each: (each.status == JobStatus.RUNNING, each.priority, -each.create_index)
+    ):
+        with suppress(NotFound):
+            session.call(JOB_DEREGISTER, id=each.id, **common)
+    for each in found:
+        if each.periodic:
+            started += _stop_launches(session, each.id, common)
+    return started + [
+        each.id for each in listed() if any(g.running or g.starting for g in each.job_summary.values())
+    ]
+
+
+def _wait(session: Session, job: Job, eval_id: str, verbose: bool) -> int:
+    """Follow a job until it has stopped. Returns the exit code."""
+    follower = follow.Follower(session, job.namespace, verbose=verbose)
+    if eval_id and (verdict := follower.evaluation(eval_id)).exit_code == 1:
+        return follower.end(verdict).exit_code
+    follower.allocs = session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations
+    verdict = follower.stopping(job)
+    if unheard := [each for each in follower.allocs if _may_still_run(each)]:
+        nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
+        session.console.warn(
+            f"{many(len(unheard), 'lost allocation')} may still run on {nodes}, unless the node has reconnected"
         )
     return verdict.exit_code
 

@@ -252,8 +252,10 @@ def queued_reason(state: State, job: Job) -> str:
     if not job.parent_id or job.stop or job.status != JobStatus.PENDING:
         return ""
     parent = state.job(job.namespace, job.parent_id)
-    if parent is None or not parent.max_running or not _not_begun(state, job):
+    if (parent is not None and not parent.max_running) or not _not_begun(state, job):
         return ""
+    if parent is None:
+        return f"queued behind other launches of the purged job {job.parent_id}."
     running, waiting = _launches(state, parent)
     mine = (-job.priority, job.create_index)
     ahead = sum(1 for each in waiting if (-each.priority, each.create_index) < mine)
@@ -266,7 +268,7 @@ def queued_reason(state: State, job: Job) -> str:
 def of_launches(state: State, parent: Job) -> str:
     """The text for a job that does not run itself: what its launches do."""
     running, waiting = _launches(state, parent)
-    kind = "periodic" if parent.periodic is not None else "parameterized"
+    kind = "stopped" if parent.stop else "periodic" if parent.periodic is not None else "parameterized"
     queued = f", {len(waiting)} queued" if waiting else ""
     limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
     return f"the job is {kind}, with {running}{queued}{limit}{_due(state, parent)}."
@@ -274,7 +276,7 @@ def of_launches(state: State, parent: Job) -> str:
 
 def _due(state: State, parent: Job) -> str:
     row = state.launches(*parent.key)
-    if parent.periodic is None or row is None or not row.next_ns:
+    if parent.periodic is None or parent.stop or row is None or not row.next_ns:
         return ""
     return f"; the next launch is due at {datetime.fromtimestamp(row.next_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
 

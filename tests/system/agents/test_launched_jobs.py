@@ -75,4 +75,13 @@ def test_dispatched_jobs_take_turns(dev_agent: Agent, tmp_path: Path) -> None:
     assert [a["ClientStatus"] for job in made for a in dev_agent.allocs(job)] == ["complete"] * 3
     shown = dev_agent.run("job", "status", "encode").stdout
     assert "3 dead" in shown
+
+    gate.unlink()
+    dispatch = "job", "dispatch", "-detach", "-json", "-meta", "size=small", "encode", str(payload)
+    made = [dev_agent.json(*dispatch)["DispatchedJobID"] for _ in range(3)]
+    wait_for("the first one to run", lambda: children(dev_agent, "encode")["running"])
+    assert "launches continue (1 running, 2 pending)" in dev_agent.run("job", "stop", "encode").stderr
+    dev_agent.run("job", "stop", "-launches", "encode")
+    assert [a["ClientStatus"] for job in made for a in dev_agent.allocs(job)] == ["complete"]
+    wait_for("the queue to be empty", lambda: children(dev_agent, "encode")["dead"] == 6)
     dev_agent.run("job", "stop", "-purge", "-yes", "encode")

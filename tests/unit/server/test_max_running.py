@@ -238,3 +238,25 @@ async def test_a_launch_without_room_is_not_called_running(kit):
     await kit.node()
     ids = await queued(kit, 4, max_running=3)
     assert "1 launch running, 2 waiting for placement" in (await kit.why(ids[-1])).headline
+
+
+@pytest.mark.parametrize("purge", [False, True])
+async def test_the_limit_outlives_the_parent_and_the_leader(tmp_path, purge):
+    kit = await Kit(ServerConfig(data_dir=tmp_path)).start()
+    try:
+        node = await kit.node()
+        await kit.run(parent(2))
+        children = await dispatched(kit, 5)
+        await kit.until("two to be placed", lambda: len(placed(kit, children)) == 2)
+        await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="encode", purge=purge))
+        await kit.call(api.SYSTEM_GC, api.Write())
+        if not purge:
+            assert "stopped, with 2 launches running, 3 queued" in (await kit.why("encode")).headline
+        await kit.close()
+        kit = await Kit(ServerConfig(data_dir=tmp_path)).start()
+        assert (await kit.why(children[-1])).headline.startswith("queued")
+        await kit.report(node, *kit.live(children[0]), ClientStatus.COMPLETE)
+        await kit.until("the next to be placed", lambda: placed(kit, children) == children[1:3])
+        assert len(kit.server.leader.evaluation.launches) == 2
+    finally:
+        await kit.close()
