@@ -94,7 +94,7 @@ class Ingress:
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
 
     def _exited(self, code: int) -> None:
-        """The restart is quicker than the agent's next question, so the reason is kept beyond it."""
+        """Caddy restarts before the agent polls again, so the reason is kept for the next report."""
         how = (
             f"was killed by signal {-code}"
             if code < 0

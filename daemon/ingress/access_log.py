@@ -10,7 +10,7 @@ from daemon.model.ingress import Requests
 _LINE_MAX = 1 << 16
 _ERROR_KEPT_S = 300
 #: browsers cancel many requests sooner than this, without any fault of the service.
-_PATIENT_US = 1_000_000
+_ABANDONED_MIN_US = 1_000_000
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -64,7 +64,7 @@ class AccessLog:
         elif line.status < 200:
             if headers_ms:
                 return  # a WebSocket, for which Caddy 2.6 logs no status
-            if duration_us >= _PATIENT_US:
+            if duration_us >= _ABANDONED_MIN_US:
                 self.add_error(
                     id_, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
                 )
