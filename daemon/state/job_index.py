@@ -69,10 +69,6 @@ class Children:
         self.tokens: dict[str, str] = {}
 
     @property
-    def live(self) -> int:
-        return len(self.ids) - self.by_status[JobStatus.DEAD]
-
-    @property
     def active(self) -> int:
         """How many children have not ended."""
         return self.by_status[JobStatus.PENDING] + self.by_status[JobStatus.RUNNING]

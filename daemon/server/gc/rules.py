@@ -251,7 +251,7 @@ def _job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     if not job.stop and job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return False
-    if (children := state.children(*job.key)) and children.live:
+    if (children := state.children(*job.key)) and children.active:
         return False
     if any(version.version_tag is not None for version in state.job_versions(*job.key)):
         return False

@@ -91,7 +91,7 @@ def why(
     )
     if is_parent(job) and not job.stop:
         return _of_parent(state, job, answer, now_ns, current)
-    if job.stop and (children := state.children(*job.key)) and children.live:
+    if job.stop and (children := state.children(*job.key)) and children.active:
         return replace(answer, headline=of_launches(state, job))
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
     evals = list(map(current, evals)) if current else evals
