@@ -3,15 +3,20 @@
 One server, one node, and the keys of both. There are jobs of several kinds, versions, a rollout, enough entries for a
 snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped. From level 2
 on there are also a variable, a dynamic volume, and a job with a service, a template and an identity. From level 3 on
-there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it.
+there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it. From level 4
+on there are a notifier, a silence, a join token, a route, and a volume with a file and a backup of it.
 """
 
 from __future__ import annotations
 
+import json
+import shutil
 import subprocess
 import sys
 import tarfile
 import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from contrib.cluster.local import LocalCluster
@@ -73,6 +78,32 @@ limit {
 }
 """
 DECLARED = service("declared").replace("{", '{\n  namespace = "team"', 1)
+ROUTED = service(
+    "routed",
+    count=0,
+    group="""
+    network {
+      port "http" {}
+    }
+    service {
+      name = "routed"
+      port = "http"
+      route {
+        host = "shop.example.com"
+        tls  = "cluster"
+      }
+    }
+    """,
+)
+#: the test of the data listens there.
+WEBHOOK = ("127.4.242.99", 18080)
+
+
+def backup_target(cluster: LocalCluster) -> str:
+    """Write the file of a target in the cluster's own directory, and return its path."""
+    path = cluster.directory / "target.hcl"
+    path.write_text(f'name = "offsite"\nrepository = "{cluster.directory}/backups"')
+    return str(path)
 
 
 def archive_of(level: int) -> Path:
@@ -80,10 +111,23 @@ def archive_of(level: int) -> Path:
     return Path(__file__).with_name(f"level{level}.tar.xz")
 
 
+@contextmanager
+def directory_of(level: int) -> Iterator[Path]:
+    """Where the data is written, and opened again: the record of a volume has its absolute path."""
+    place = Path(f"/tmp/encamp-released-{level}")
+    if place.exists():
+        # left by a run that was killed, perhaps with mounts in it
+        place.rename(tempfile.mkdtemp(dir=place.parent))
+    place.mkdir()
+    try:
+        yield place
+    finally:
+        shutil.rmtree(place, ignore_errors=True)
+
+
 def main(level: int) -> None:
     """Run the release, let it work, and pack what is left."""
-    with tempfile.TemporaryDirectory() as directory:
-        place = Path(directory)
+    with directory_of(level) as place:
         released = unpack(place / "released", level)
         assert released is not None, "the history of this clone does not reach back to the release"
         version = {"PYTHONPATH": str(released)}
@@ -132,6 +176,9 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
         (cluster.directory / "applied").mkdir()
         (cluster.directory / "applied/declared.nomad.hcl").write_text(DECLARED)
         run("apply", "-yes", str(cluster.directory / "applied"))
+    if level >= 4:
+        submit(ROUTED)
+        _use_level_4(cluster, place, run)
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],
@@ -140,6 +187,24 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
     )
     wait_for("a snapshot", lambda: list(cluster.directory.glob("server1/data/server/**/*snap*")), 60)
     run("operator", "snapshot", "save", str(cluster.directory / "backup.snap"))
+
+
+def _use_level_4(cluster: LocalCluster, place: Path, run: Callable[..., str]) -> None:
+    host, port = WEBHOOK
+    (place / "notifier.hcl").write_text(f'name = "ops"\nurl = "http://{host}:{port}/kept"\nafter = "1h"')
+    run("notifier", "apply", str(place / "notifier.hcl"))
+    run("alerts", "silence", "-for", "7d", "*/staging")
+    run("cluster", "token", "-address", f"ipc://{cluster.directory}/server1/data/agent.sock")
+    (cluster.directory / "routes-ca.pem").write_text(run("ingress", "ca"))
+
+    (cluster.directory / "backups").mkdir()
+    run("backup-target", "apply", backup_target(cluster))
+    (place / "volume.hcl").write_text('name = "data"\nbackup { target = "offsite" }')
+    run("volume", "create", "-id", "data", str(place / "volume.hcl"))
+    volume = json.loads(run("volume", "status", "-json", "data"))
+    Path(volume["HostPath"], "row").write_text("backed up")
+    run("volume", "backup", "data")
+    Path(volume["HostPath"], "row").write_text("written after the backup")
 
 
 def _kept(info: tarfile.TarInfo) -> tarfile.TarInfo | None:

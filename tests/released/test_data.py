@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.released.make import CLOCK, archive_of
+from tests.released.make import CLOCK, WEBHOOK, archive_of, backup_target, directory_of
 from tests.released.sources import COMMITS
 from tests.support.forkserver import fork_server
 from tests.support.harness import wait_for
 from tests.support.loopback import logs
+from tests.support.webkit import Handler, Web, serving
 
 __all__ = ["fork_server"]
 
@@ -24,16 +26,17 @@ def level(request: pytest.FixtureRequest) -> int:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, level: int) -> Iterator[LocalCluster]:
-    with tarfile.open(archive_of(level)) as archive:
-        archive.extractall(tmp_path, filter="tar")
-    cluster = LocalCluster(tmp_path / "cluster", servers=1, nodes=1, subnet=f"127.{level}.242")
-    try:
-        cluster.start()
-        wait_for("the node", lambda: cluster.ready_nodes() == 1, 60, lambda: logs(cluster))
-        yield cluster
-    finally:
-        cluster.stop()
+def cluster(level: int) -> Iterator[LocalCluster]:
+    with directory_of(level) as place:
+        with tarfile.open(archive_of(level)) as archive:
+            archive.extractall(place, filter="tar")
+        cluster = LocalCluster(place / "cluster", servers=1, nodes=1, subnet=f"127.{level}.242")
+        try:
+            cluster.start()
+            wait_for("the node", lambda: cluster.ready_nodes() == 1, 60, lambda: logs(cluster))
+            yield cluster
+        finally:
+            cluster.stop()
 
 
 def said(cluster: LocalCluster, *arguments: str) -> str:
@@ -42,10 +45,42 @@ def said(cluster: LocalCluster, *arguments: str) -> str:
     return done.stdout
 
 
+class Webhook(Handler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
+
+
+def check_level_4(cluster: LocalCluster) -> None:
+    """Each of these needs a secret that the release has encrypted."""
+    assert "shop.example.com" in said(cluster, "route", "list")
+    assert said(cluster, "ingress", "ca") == (cluster.directory / "routes-ca.pem").read_text()
+
+    host, port = WEBHOOK
+    with serving(Web({"/kept": b""}, host, Webhook, port)) as webhook:
+        said(cluster, "notifier", "test", "ops")
+    assert "/kept" in webhook.paths
+
+    def row() -> str:
+        return Path(cluster.read("volume", "status", "-json", "data")["HostPath"], "row").read_text()
+
+    def is_ready() -> bool:
+        volume = cluster.read("volume", "status", "-json", "data")
+        return volume["State"] == "ready" and Path(volume["HostPath"]).is_dir()
+
+    wait_for("the volume", is_ready, 60, lambda: said(cluster, "volume", "status", "data"))
+    assert row() == "written after the backup"
+    if shutil.which("restic"):
+        said(cluster, "backup-target", "apply", backup_target(cluster))
+        said(cluster, "volume", "restore", "data")
+        assert row() == "backed up"
+
+
 def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> None:
     # the log and the snapshot under it
     jobs = {job["ID"]: job for job in cluster.read("job", "status", "-json")}
-    assert set(jobs) == {"web", "done", "clock", *(["reader"] if level >= 2 else [])}
+    since = {"web": 1, "done": 1, "clock": 1, "reader": 2, "routed": 4}
+    assert set(jobs) == {job for job, first in since.items() if first <= level}
     if level >= 2:
         assert said(cluster, "var", "get", "-item", "word", "app/word") == "kept"
         assert [each["Name"] for each in cluster.read("volume", "status", "-json")] == ["data"]
@@ -64,6 +99,8 @@ def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> N
             lambda: cluster.run("job", "status", "-namespace", "team", "declared").returncode,
             60,
         )
+    if level >= 4:
+        check_level_4(cluster)
     versions = cluster.read("job", "history", "-json", "web")
     assert [version["Version"] for version in versions] == [1, 0]
     assert versions[1]["VersionTag"]["Name"] == "good"

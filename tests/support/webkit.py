@@ -49,8 +49,10 @@ class Web(ThreadingHTTPServer):
 
     daemon_threads = True
 
-    def __init__(self, pages: dict[str, Page], address: str = "127.0.0.1", handler: Any = Handler) -> None:
-        super().__init__((address, 0), handler)
+    def __init__(
+        self, pages: dict[str, Page], address: str = "127.0.0.1", handler: Any = Handler, port: int = 0
+    ) -> None:
+        super().__init__((address, port), handler)
         self.pages = pages
         self.asked: list[tuple[str, dict[str, str]]] = []
         #: set it to let handlers that wait go on.
