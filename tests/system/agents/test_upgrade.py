@@ -187,7 +187,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
     wait_for("its end", lambda: not processes("98765"))
 
 
-@pytest.mark.parametrize("level", [2])
+@pytest.mark.parametrize("level", [2, 4])
 def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade) -> None:
     cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
 
