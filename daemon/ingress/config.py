@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import ip_network
 from typing import Any, NamedTuple
 
 from daemon.config.settings import IngressNodeSettings
+from daemon.ingress import paths
 from daemon.model.addresses import host_port
 from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig, KeyPair, Transport
 from daemon.model.route import NO_TLS
@@ -26,6 +28,7 @@ CANARY = "canary-"
 
 #: these came with Caddy 2.7.
 MODERN_OPTIONS = ("stream_close_delay", "enable_full_duplex")
+_NOT_READY = "This route is not ready.\n"
 _DELETED = ("request", "resp_headers", "size", "bytes_read")
 _ENCODER = {
     "format": "filter",
@@ -65,24 +68,22 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
         plain.append(
             _when({"path_regexp": token}, _respond(200, f"{{http.regexp.token.1}}.{config.thumbprint}"))
         )
-    for each in sorted(config.frontends, key=lambda each: -len(each.route.path)):
+    for each, match, handlers in _rules(config, site):
         route = each.route
-        match = {"host": [route.host, f"{route.host}."]} | (
-            {"path": [route.path, f"{route.path}/*"]} if route.path != "/" else {}
-        )
         if route.tls == NO_TLS:
-            plain += _logged(route.id, *_routes(each, match, config, site))
+            plain += _logged(route.id, *handlers)
         else:
             plain += _logged(
                 route.id, _when(match, _redirect("https", each.redirect_to or route.host, settings))
             )
         if route.host in config.certificates:
-            secure += _logged(route.id, *_routes(each, match, config, site))
+            secure += _logged(route.id, *handlers)
 
     def server(port: int, routes: list[Json]) -> Json:
         return {
             "listen": [host_port(settings.address, port)],
             "routes": [
+                _when(paths.HAS_DOT_SEGMENT, _respond(400, 'A path must not have a segment "." or "..".\n')),
                 *routes,
                 {"handle": [_respond(404, "There is no route for this host name and path.\n")]},
             ],
@@ -143,6 +144,36 @@ def _redirect(scheme: str, host: str, settings: IngressNodeSettings) -> Json:
     return _respond(308, "", {"Location": [origin + "{http.request.uri}"]})
 
 
+def _rules(config: IngressConfig, site: Site) -> Iterator[tuple[Frontend, Json, list[Json]]]:
+    """Each matcher of a frontend, with Caddy's routes for it. All access rules come before any request is forwarded."""
+    frontends = sorted(config.frontends, key=lambda frontend: -len(frontend.route.path))
+    paths_by_host = defaultdict(list)
+    for frontend in frontends:
+        paths_by_host[frontend.route.host].append(frontend.route.path)
+    for frontend in frontends:
+        route = frontend.route
+        if (route.allow or route.basic_auth) and not frontend.redirect_to:
+            for match in paths.protected(route, paths_by_host[route.host]):
+                yield frontend, match, list(_refusals(frontend, match))
+    for frontend in frontends:
+        match = paths.served(frontend.route)
+        yield frontend, match, list(_routes(frontend, match, config, site))
+
+
+def _refusals(frontend: Frontend, match: Json) -> Iterator[Json]:
+    route = frontend.route
+    if route.allow:
+        allowed = {"remote_ip": {"ranges": [str(ip_network(each)) for each in route.allow]}}
+        yield _when(match | {"not": [allowed]}, _respond(403, "Your address is not allowed.\n"))
+    if route.basic_auth and not frontend.credentials:
+        yield _when(match, _respond(503, _NOT_READY))
+    elif route.basic_auth:
+        # Caddy's own handler spends about a second on bcrypt for each wrong guess, at the cost of all routes
+        known = {"header": {"Authorization": frontend.credentials}}
+        challenge = {"WWW-Authenticate": [f'Basic realm="{route.id}", charset="UTF-8"']}
+        yield _when(match | {"not": [known]}, _respond(401, "A password is required.\n", challenge))
+
+
 def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) -> Iterator[Json]:
     route, authority = frontend.route, frontend.transport.authority
     if frontend.redirect_to:
@@ -150,17 +181,9 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
             match, _redirect("http" if route.tls == NO_TLS else "https", frontend.redirect_to, site.settings)
         )
         return
-    if route.allow:
-        allowed = {"remote_ip": {"ranges": [str(ip_network(each)) for each in route.allow]}}
-        yield _when(match | {"not": [allowed]}, _respond(403, "Your address is not allowed.\n"))
-    if (route.basic_auth and not frontend.credentials) or (authority and authority not in config.roots):
-        yield _when(match, _respond(503, "This route is not ready.\n"))
+    if authority and authority not in config.roots:
+        yield _when(match, _respond(503, _NOT_READY))
         return
-    if route.basic_auth:
-        # Caddy's own handler spends about a second on bcrypt for each wrong guess, at the cost of all routes
-        known = {"header": {"Authorization": frontend.credentials}}
-        challenge = {"WWW-Authenticate": [f'Basic realm="{route.id}", charset="UTF-8"']}
-        yield _when(match | {"not": [known]}, _respond(401, "A password is required.\n", challenge))
     prefix = route.path.rstrip("/") if route.strip_path else ""
     if prefix:
         # without the slash, a browser would resolve the page's relative links outside the route

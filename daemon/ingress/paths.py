@@ -1,0 +1,52 @@
+"""Caddy's matchers for the requests that a route serves, and for those that it protects. Pure.
+
+Theory: Caddy matches a decoded and cleaned path, but forwards the path as it was sent, and applications disagree about
+what that means. Some resolve dots, ignore case, decode `%2F`, take a backslash for a slash, or drop `;parameters`. So
+dot segments are refused, and a route protects every request that any of these readings would place below its path.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any
+
+from daemon.model.route import Route
+
+Matcher = dict[str, Any]
+
+_SEPARATORS = r"((;[^/]*)?[/\\])+"
+_END_OF_SEGMENT = r"([/\\;]|$)"
+
+#: an expression, because `path_regexp` sees only the cleaned path, and `vars_regexp` expands the `{braces}` in a path.
+HAS_DOT_SEGMENT: Matcher = {
+    "expression": r'{http.request.uri.path}.matches(r"[/\\]\.\.?' + _END_OF_SEGMENT + '")'
+}
+
+
+def served(route: Route) -> Matcher:
+    """The requests for the route's path and those below it, as Caddy reads them."""
+    if route.path == "/":
+        return _host(route)
+    return _host(route) | {"path": [route.path, f"{route.path}/*"]}
+
+
+def protected(route: Route, paths_of_host: Iterable[str]) -> list[Matcher]:
+    """The route's `allow` and `basic_auth` apply to a request that matches any of these."""
+    matchers = [served(route)]
+    if route.path != "/":
+        segments = "".join(_SEPARATORS + re.escape(segment) for segment in route.path.split("/")[1:])
+        matchers.append(_host(route) | {"path_regexp": {"pattern": f"(?i)^{segments}{_END_OF_SEGMENT}"}})
+
+    prefix = route.path.lower().rstrip("/") + "/"
+    below = [path for path in paths_of_host if path != "/" and path.lower().startswith(prefix)]
+    if not below:
+        return matchers
+    # a longer path has its own rules, but only its exact spelling means the same to every application
+    exact = "|".join(map(re.escape, below))
+    is_not_below = {"expression": f'!{{http.request.uri}}.matches(r"^({exact})([/?]|$)")'}
+    return [matcher | is_not_below for matcher in matchers]
+
+
+def _host(route: Route) -> Matcher:
+    return {"host": [route.host, f"{route.host}."]}
