@@ -23,7 +23,7 @@ from typing import Any, ClassVar, cast
 
 import msgspec
 
-from plugins import configblock, memory_files
+from plugins import configblock, memory_files, syscalls
 from plugins.alloc_user import SHARED, own_user
 from plugins.cgroups.detect import Machine
 from plugins.cgroups.layout import plan_for_runtime
@@ -66,10 +66,9 @@ def _remove_bundle(bundle: Path) -> None:
 async def _remove(used: Runtime, bundle: Path, key: str) -> None:
     """Remove a container whose processes have exited, and its bundle. Raises: DriverError."""
     state = used.state_dir / key
-    if not os.path.exists(used.program):
-        shutil.rmtree(
-            state, ignore_errors=True
-        )  # the runtime was uninstalled; these files are all that is left
+    if not os.path.exists(used.program) or used.is_damaged(key):
+        # the runtime was uninstalled, or would refuse for ever; these files are all that is left
+        shutil.rmtree(state, ignore_errors=True)
     elif state.exists():
         status, output = await runtime.call(used.command(bundle, "delete", "--force", key))
         if status != 0 and state.exists():
@@ -162,6 +161,8 @@ class ExecDriver(SupervisedDriver):
         except OSError as error:
             raise DriverError(f"cannot copy /etc for the task: {error}", recoverable=True) from error
         wanted = self._wanted(task, config, account, machine, etc)
+        # the supervisor knows no such task, so a container of this name is left from before a boot
+        shutil.rmtree(self._runtime.state_dir / key, ignore_errors=True)
         self._write(bundle, wanted)
         try:
             info = await self.supervisor.start(self._spec(task, account, bundle, key, state))
@@ -380,6 +381,8 @@ def name_account(account: Account, pieces: list[Piece], directory: Path) -> list
 # artifact or an earlier attempt, so all access goes through `Folder`.
 
 _NAME = ETC.lstrip("/")
+#: the prefix of a copied file until its contents are on the disk.
+_UNSYNCED = ".encamp-unsynced-"
 
 
 def with_own_files(pieces: list[Piece], task_dir: str) -> list[Piece]:
@@ -395,23 +398,32 @@ def with_own_files(pieces: list[Piece], task_dir: str) -> list[Piece]:
         if not own.names():
             return pieces
         with Folder.at(next(piece.host for piece in pieces if piece.inside == ETC)) as public:
-            _complete(own, public)
+            copied = _copy_missing(own, public)
+        if copied:
+            # a file that a power loss has left empty could not be told from an empty one of the job
+            syscalls.syncfs(own.fd)
+        for *parents, name in copied:
+            with own.reach(parents) as folder:
+                os.rename(_UNSYNCED + name, name, src_dir_fd=folder.fd, dst_dir_fd=folder.fd)
     return [piece._replace(host=str(task / _NAME)) if piece.inside == ETC else piece for piece in pieces]
 
 
-def _complete(own: Folder, public: Folder) -> None:
-    """Copy what is missing. Each file appears complete or not at all, so this can be repeated after a crash."""
+def _copy_missing(own: Folder, public: Folder) -> list[tuple[str, ...]]:
+    """Copy what `own` lacks, the files under temporary names. Returns the final paths of those files."""
+    copied: list[tuple[str, ...]] = []
     present = set(own.names())
     for name in public.names():
         mode = public.look(name).st_mode
         if stat.S_ISDIR(mode):
             if name not in present or stat.S_ISDIR(own.look(name).st_mode):
                 with public.folder(name) as source, own.make(name, 0o755) as target:
-                    _complete(target, source)
+                    copied += [(name, *path) for path in _copy_missing(target, source)]
         elif name in present:
             continue
         elif stat.S_ISLNK(mode):
             os.symlink(os.readlink(name, dir_fd=public.fd), name, dir_fd=own.fd)
         else:
             with open(public.file(name), "rb") as file:
-                own.write(name, file.read(), stat.S_IMODE(mode))
+                own.write(_UNSYNCED + name, file.read(), stat.S_IMODE(mode))
+            copied.append((name,))
+    return copied

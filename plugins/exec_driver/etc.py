@@ -4,7 +4,8 @@ Theory: one mount of a directory makes a start much faster than a mount for each
 host's own /etc would not last: when the host replaces a file, the mount over it disappears. So we copy the files that
 every user of the machine may read, and make a new copy when they have changed. A task keeps the copy with which it
 started. A few files change while the machine runs; these are mounted over the copy directly. We use no hard links,
-because some programs, e.g. cron, ignore files that have two names.
+because some programs, e.g. cron, ignore files that have two names. A copy is not synced, so it is used only
+during the boot in which it was made.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from plugins.exec_driver.root import ETC, HIDDEN, SYSTEM_DIRS, Piece
+from plugins.supervisor.kernel import boot_id
 
 #: files that the host changes in place, and whose changes tasks shall see.
 LIVE = ("group", "hostname", "hosts", "localtime", "passwd", "resolv.conf")
@@ -69,7 +71,7 @@ class PublicEtc:
 
     def _newest(self) -> Path:
         entries = list(_public())
-        copy = self._directory / hashlib.sha256(repr(entries).encode()).hexdigest()[:16]
+        copy = self._directory / hashlib.sha256(repr((boot_id(), entries)).encode()).hexdigest()[:16]
         if not copy.exists():
             self._make(copy, entries)
             self._prune()

@@ -13,6 +13,8 @@ from plugins.driver import DriverError
 
 _RUNTIMES = ("runc", "crun")
 _CALL_S = 30.0
+#: where runc and crun keep the state of a container.
+_STATE_FILES = ("state.json", "status")
 
 
 class Runtime(NamedTuple):
@@ -30,6 +32,17 @@ class Runtime(NamedTuple):
         """Return the argv of a call that writes its errors to the bundle's log."""
         log = ["--log", str(bundle / "runtime.log"), "--log-format", "json"]
         return [self.program, "--root", str(self.state_dir), *log, *words]
+
+    def is_damaged(self, container: str) -> bool:
+        """Whether a power loss has left the container's state unreadable: the runtimes do not sync it."""
+        for name in _STATE_FILES:
+            try:
+                json.loads((self.state_dir / container / name).read_bytes())
+            except ValueError:
+                return True
+            except OSError:
+                continue
+        return False
 
 
 def find_program() -> str:

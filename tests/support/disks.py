@@ -7,6 +7,9 @@ was in its caches and not yet synced is lost then, and `fsync` says so.
 from __future__ import annotations
 
 import fcntl
+import os
+import shutil
+import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -16,6 +19,8 @@ from pathlib import Path
 _SET_STATUS, _GET_STATUS = 0x4C04, 0x4C05
 _INFO_BYTES = 232
 _SIZE_LIMIT = slice(32, 40)
+# linux/ext4.h
+_SHUTDOWN, _NO_LOG_FLUSH = 0x8004587D, 2
 
 
 class Disk:
@@ -42,6 +47,10 @@ class Disk:
     def fill(self) -> None:
         """Take all the space that is left."""
         with suppress(OSError), self._filler.open("wb", buffering=0) as file:
+            # space that is only reserved takes no time, and no room in the image
+            with suppress(OSError):
+                os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.place).free)
+            file.seek(0, os.SEEK_END)
             while file.write(b"\0" * 4096):
                 pass
 
@@ -54,6 +63,15 @@ class Disk:
         self.is_broken = True
         self._limit(512)
 
+    def lose_power(self) -> None:
+        """From now on nothing reaches the disk, not even its journal. `replug` shows what is left."""
+        self.is_broken = True
+        root = os.open(self.place, os.O_RDONLY)
+        try:
+            fcntl.ioctl(root, _SHUTDOWN, struct.pack("I", _NO_LOG_FLUSH))
+        finally:
+            os.close(root)
+
     def replug(self) -> None:
         """The disk answers again, with what had reached it. Whoever used it must have ended."""
         self._limit(0)
@@ -61,7 +79,7 @@ class Disk:
         # a container of another test may hold the broken file system: the same image would lead to that one again
         again = self._image.with_suffix(f"{self._image.suffix}+")
         subprocess.run(["cp", "--sparse=always", str(self._image), str(again)], check=True)
-        self._image = again
+        again.replace(self._image)
         self.mount()
         self.is_broken = False
 
