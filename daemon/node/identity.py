@@ -91,5 +91,8 @@ def rebooted(directory: Path) -> bool:
     except OSError:
         before = ""
     if before != now:
-        path.write_text(now + "\n")
+        # in place, which also works on a full disk
+        with path.open("w") as file:
+            print(now, file=file, flush=True)
+            os.fsync(file)
     return bool(before) and bool(now) and before != now

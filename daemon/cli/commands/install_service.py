@@ -137,8 +137,11 @@ def install(
             console.line(f"{path} is kept as it is")
             continue
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(each.text)
-        path.chmod(0o644)
+        with path.open("w") as file:
+            print(each.text, end="", file=file, flush=True)
+            path.chmod(0o644)
+            # systemd takes a unit that a power loss has left empty for a masked one
+            os.fsync(file)
         console.line(f"{path} is written")
     if role == "server":
         # an earlier role may have had them
