@@ -57,12 +57,6 @@ class Folder:
         if fd >= 0:
             os.close(fd)
 
-    def sync_file_system(self) -> None:
-        """Return when all that was written to this directory's file system is on the disk. Raises: OSError."""
-        from plugins import syscalls  # loads ctypes
-
-        syscalls.syncfs(self.fd)
-
     # -- directories
 
     def folder(self, name: str) -> Folder:

@@ -23,7 +23,7 @@ from typing import Any, ClassVar, cast
 
 import msgspec
 
-from plugins import configblock, memory_files
+from plugins import configblock, memory_files, mounts
 from plugins.alloc_user import SHARED, own_user
 from plugins.cgroups.detect import Machine
 from plugins.cgroups.layout import plan_for_runtime
@@ -401,7 +401,7 @@ def with_own_files(pieces: list[Piece], task_dir: str) -> list[Piece]:
             copied = _copy_missing(own, public)
         if copied:
             # a file that a power loss has left empty could not be told from an empty one of the job
-            own.sync_file_system()
+            mounts.sync(own)
         for *parents, name in copied:
             with own.reach(parents) as folder:
                 os.rename(_UNSYNCED + name, name, src_dir_fd=folder.fd, dst_dir_fd=folder.fd)

@@ -25,6 +25,7 @@ from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound, NotLeader, PermissionDenied, Unavailable
 from daemon.rpc.keys import write_private
 from daemon.rpc.local_agents import answers
+from plugins import mounts
 from plugins.folder import Folder
 from plugins.python_command import python_command
 
@@ -197,7 +198,7 @@ class Machine:
         )
         # systemctl does not sync the links that start the agent at the next boot
         with Folder.at("/etc/systemd/system") as units:
-            units.sync_file_system()
+            mounts.sync(units)
 
     def _start_process(self, config: AgentConfig, log: Path) -> None:
         with open(os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab") as output:
