@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -117,6 +117,12 @@ sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=
 
 soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
+
+chaos: $(VENV)/.test  ## judge a cluster on real machines under operations and faults; needs root: ROUND=names, MINUTES=10, SEED=n, ENCAMP=version, OUT=DIR
+	@contrib/dev/prepare-machine systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs curl \
+		openssl python3 restic postgresql caddy pebble dnsmasq-base musl-tools libc6-dev
+	@$(BIN)/python -m tests.chaos --cache "$(CACHE)/chaos" $(if $(ROUND),--round="$(ROUND)") $(if $(MINUTES),--minutes="$(MINUTES)") \
+		$(if $(SEED),--seed="$(SEED)") $(if $(ENCAMP),--encamp="$(ENCAMP)") $(if $(OUT),--out="$(OUT)")
 
 mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests miss: FILE=path, TESTS="paths"
 	@test -x $(BIN)/cosmic-ray || $(INSTALL) -e '.[mutate]'

@@ -1,0 +1,129 @@
+"""Compares the data and the open ports with what the clients were promised: the last two guarantees."""
+
+from __future__ import annotations
+
+import re
+import socket
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from tests.chaos.clients import NOTES, SHOP
+from tests.chaos.cluster import TASKS, VOLUMES, Cluster, postgres_programs
+from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
+from tests.chaos.programs import Failure, retry, run
+from tests.chaos.sandbox import WORK
+
+
+def rows(cluster: Cluster) -> None:
+    """The database has every order that it has acknowledged, but for those that a restore has undone."""
+    clients = cluster.clients
+    written = set(clients.orders)
+    stored = _compare(cluster, 4, "db", f"{SHOP}/orders", written)
+    if stored & clients.undone_orders:
+        cluster.timeline.report(4, "not-restored", "db", "it still has rows from after the restored backup")
+    # each loss is reported in one round only
+    clients.orders -= written - stored
+    clients.undone_orders -= stored
+
+
+def mounts(cluster: Cluster) -> None:
+    """Every mount of the Compose project has every note that was written to it."""
+    for file, notes in cluster.clients.notes.items():
+        written = set(notes)
+        stored = _compare(cluster, 5, f"notes:{file}", NOTES + file, written)
+        notes.difference_update(written - stored)
+
+
+def _compare(cluster: Cluster, guarantee: int, subject: str, url: str, written: set[int]) -> set[int]:
+    """Report the written numbers that the page lacks, and return those that it has."""
+    try:
+        page = retry(lambda: cluster.clients.fetch(url, cluster.machines[0]), 20)
+    except Failure as failure:
+        cluster.timeline.report(guarantee, "unreadable-data", subject, str(failure))
+        return written
+    stored = set(map(int, re.findall(r"\d+", page)))
+    if written - stored:
+        message = f"{len(written - stored)} of {len(written)} acknowledged writes are gone"
+        cluster.timeline.report(guarantee, "lost-write", subject, message)
+    return stored
+
+
+def single_writer(cluster: Cluster) -> None:
+    """PostgreSQL never runs twice."""
+    servers = [process for machine in cluster.machines for process in machine.processes(TASKS["db"])]
+    containers = set()
+    # only after the whole scan, so that a server and its successor are not both counted
+    for process in servers:
+        with suppress(OSError, psutil.Error):
+            if process.name() == "postgres":
+                containers.add(Path(f"/proc/{process.pid}/ns/mnt").readlink())
+    is_reported = any(violation.check == "two-writers" for violation in cluster.timeline.violations)
+    if len(containers) > 1 and not is_reported:
+        cluster.timeline.report(4, "two-writers", "db", f"PostgreSQL runs {len(containers)} times")
+
+
+def backup(cluster: Cluster, acknowledged: set[int]) -> None:
+    """Plain restic restores the newest snapshots to a database that starts, and that has these orders."""
+    repositories = {volume: cluster.read(f"volume backups -password {volume}")[0] for volume in VOLUMES}
+    with tempfile.TemporaryDirectory(dir=WORK) as directory:
+        place = Path(directory)
+        place.chmod(0o755)
+        try:
+            for volume, repository in repositories.items():
+                location = repository["Repository"].replace(SHARE, str(cluster.share))
+                restic = ("restic", "--no-cache", "--no-lock", "--repo", location)
+                run(*restic, "restore", "latest", "--target", place / volume, stdin=repository["Password"])
+            lost = acknowledged - _orders_in(place)
+        except Failure as failure:
+            cluster.timeline.report(4, "unusable-backup", "db", str(failure))
+            return
+    if lost:
+        message = f"the backup lacks {len(lost)} of the {len(acknowledged)} rows from before it"
+        cluster.timeline.report(4, "incomplete-backup", "db", message)
+    else:
+        cluster.timeline.remark(f"the backup has all {len(acknowledged)} rows")
+
+
+def _orders_in(restored: Path) -> set[int]:
+    data = next(restored.glob("pg/*/data"), None)
+    log = next(restored.glob("wal/*/log"), None)
+    if data is None or log is None:
+        raise Failure("the snapshots contain no database")
+    (data / "pg_wal").unlink(missing_ok=True)
+    (data / "pg_wal").symlink_to(log)
+    run("chown", "-R", "nobody", restored)
+    as_nobody = ("unshare", "--ipc", "prlimit", "--core=0", "setpriv", "--reuid=nobody")
+    postgres = (postgres_programs() / "postgres", "--single", "-D", data, "postgres")
+    output = run(*postgres, prefix=as_nobody, stdin="select id from orders\n")
+    return set(map(int, re.findall(r'id = "(\d+)"', output)))
+
+
+def ports(cluster: Cluster) -> None:
+    """Only the ports that the firewall opens accept a connection at a machine's public address."""
+    for machine in cluster.machines:
+        undeclared = [port for port in _possible_ports(machine) if port not in PUBLIC_PORTS]
+        accepting = [str(port) for port in undeclared if _accepts(machine.public_address, port)]
+        if accepting:
+            cluster.timeline.report(
+                5, "open-port", machine.name, f"open at its public address: {', '.join(accepting)}"
+            )
+
+
+def _accepts(address: str, port: int) -> bool:
+    with socket.socket() as probe:
+        probe.settimeout(1)
+        return probe.connect_ex((address, port)) == 0
+
+
+def _possible_ports(machine: Machine) -> list[int]:
+    """Every number in the kernel's sockets and rules. A scan of all ports would take ten seconds."""
+    try:
+        text = machine.run("sh", "-c", "ss -ltn && nft --stateless list ruleset && iptables-save")
+    except Failure:
+        if machine.processes():
+            raise
+        return []  # it is off
+    return sorted({number for number in map(int, re.findall(r"\d+", text)) if 0 < number < 65536})

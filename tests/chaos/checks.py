@@ -1,0 +1,114 @@
+"""Judges a timeline by the first three guarantees. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from tests.chaos.timeline import JOBS, Message, Outage, Request, Step, Timeline
+from tests.support.known_failures import Violation
+
+#: to notice a lost machine or a crash, wait for the restart delay, and start a task.
+FAILOVER_S = 45
+#: to start a task that an operation has stopped.
+RESTART_S = 45
+#: to boot, elect a leader, wait for the reschedule delay, and start the slowest task.
+RECOVERY_S = 90
+#: the notifier's default `after`, and as long again to notice the outage and to send the message.
+ALERT_S = 120
+#: an outage that is shorter justifies no alert, and may be over before the job's health shows it.
+NOTICEABLE_S = 45
+
+
+def violations(timeline: Timeline) -> Iterator[Violation]:
+    for job in JOBS:
+        yield from _failed_requests(timeline, job)
+        for outage in timeline.outages(job):
+            yield from _unreported(timeline, outage)
+            yield from _shown_as_healthy(timeline, outage)
+    yield from _false_alarms(timeline)
+
+
+# ---- 1 and 3: requests succeed ----
+
+
+def _excused_until_s(step: Step, job: str) -> float | None:
+    if job in step.interrupts:
+        return step.end_s + (RECOVERY_S if step.is_fault else RESTART_S)
+    if job in step.disturbs:
+        return step.start_s + FAILOVER_S
+    return None
+
+
+def _verdict(steps: list[Step], request: Request) -> tuple[int, str] | None:
+    """The guarantee and the check that a failed request violates. `steps`: those that began before it ended."""
+    for step in steps:
+        until_s = _excused_until_s(step, request.job)
+        if until_s is not None and request.start_s <= until_s:
+            return None
+    if not steps:
+        return 3, "outage-at-rest"
+    if any(request.job in step.interrupts for step in steps):
+        return 3, "no-recovery"
+    if steps[-1].is_fault:
+        return 3, "outage-in-fault"
+    return 1, "planned-outage"
+
+
+def _failed_requests(timeline: Timeline, job: str) -> Iterator[Violation]:
+    failures = defaultdict(list)
+    for request in timeline.requests_of(job):
+        if not request.error:
+            continue
+        verdict = _verdict(timeline.steps_until(request.end_s), request)
+        if verdict is not None:
+            failures[verdict].append(request)
+    for (guarantee, check), requests in failures.items():
+        first = requests[0]
+        seconds = requests[-1].end_s - first.start_s
+        message = f"{len(requests)} requests failed within {seconds:.0f} s, the first with: {first.error}"
+        yield timeline.violation(guarantee, check, job, first.end_s, message)
+
+
+# ---- 2: outages are reported, and nothing else ----
+
+
+def open_alerts(messages: list[Message]) -> list[Message]:
+    """The alerts that have fired, and were not resolved since."""
+    latest = {message.id: message for message in messages if message.status != "event"}
+    return [message for message in latest.values() if message.status == "firing"]
+
+
+def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
+    if outage.seconds <= ALERT_S:
+        return
+    due_s = outage.start_s + ALERT_S
+    received = [message for message in timeline.messages if message.time_s <= due_s]
+    if not any(alert.job == outage.job for alert in open_alerts(received)):
+        message = f"it was down for {outage.seconds:.0f} s, and no alert about it was open after {ALERT_S} s"
+        yield timeline.violation(2, "unreported-outage", outage.job, due_s, message)
+
+
+def _shown_as_healthy(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
+    # a job is rightly healthy a moment before the first request reaches it again
+    until_s = outage.end_s - 10
+    for health in timeline.health:
+        is_meanwhile = outage.start_s + NOTICEABLE_S <= health.time_s <= until_s
+        if is_meanwhile and health.job == outage.job and health.word == "healthy":
+            message = f"it was listed as healthy after {health.time_s - outage.start_s:.0f} s of outage"
+            yield timeline.violation(2, "shown-healthy", outage.job, health.time_s, message)
+            return
+
+
+def _false_alarms(timeline: Timeline) -> Iterator[Violation]:
+    for message in timeline.messages:
+        if message.status != "resolved" and not _has_cause(timeline, message):
+            text = f"{message.id} was sent without a cause: {message.summary}"
+            yield timeline.violation(2, "false-alarm", message.job or "cluster", message.time_s, text)
+
+
+def _has_cause(timeline: Timeline, message: Message) -> bool:
+    if any(step.is_fault or message.job in step.alerts for step in timeline.steps_until(message.time_s)):
+        return True
+    outages = timeline.outages(message.job)
+    return any(outage.start_s <= message.time_s and outage.seconds >= NOTICEABLE_S for outage in outages)

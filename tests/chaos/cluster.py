@@ -1,0 +1,222 @@
+"""The cluster of docs/manual/production.md with the files of stack/, and what its operator can do and see."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partialmethod
+from pathlib import Path
+from typing import Any
+
+from tests.chaos import network, outside
+from tests.chaos.checks import RECOVERY_S
+from tests.chaos.clients import SHOP, Clients
+from tests.chaos.installation import Installation
+from tests.chaos.machine import Machine
+from tests.chaos.programs import Failure, at_once, retry, run, wait_until
+from tests.chaos.sandbox import WORK, Cgroup
+from tests.chaos.timeline import JOBS, Step, Timeline
+from tests.support.images import busybox_tar
+
+#: a part of the command line of each service's main process.
+TASKS = {
+    "shop": "local/shop.py",
+    "db": "postgres -D /pg/data",
+    "notes": "httpd -f",
+    "worker": "local/worker.sh",
+}
+#: the volumes of the database.
+VOLUMES = ("wal", "pg")
+SHOP_COUNT = 3
+
+_HERE = Path(__file__).parent
+
+
+def postgres_programs() -> Path:
+    return max(Path("/usr/lib/postgresql").glob("*/bin"))
+
+
+class Cluster:
+    clients: Clients
+
+    def __init__(self, installation: Installation, cgroup: Cgroup, cleanup: ExitStack) -> None:
+        #: the network share, which is the operator's working directory, and has the backups.
+        self.share = WORK / "share"
+        shutil.copytree(_HERE / "stack", self.share)
+        cleanup.callback(shutil.rmtree, self.share)
+        self.machines = [Machine(number, WORK, cgroup, installation) for number in network.MACHINES]
+        cleanup.callback(at_once, Machine.remove, self.machines)
+        #: whose machine a fault or a drain strikes: a job, or "leader".
+        self.target = "db"
+        #: the operator types no command on these machines.
+        self._struck: set[Machine] = set()
+        #: the versions that the operator has deployed.
+        self.versions = {"shop": 1, "notes": 1}
+        self._command = installation.command
+        self._cleanup = cleanup
+
+    # ---- the production guide ----
+
+    def set_up(self) -> None:
+        """Raises: Failure."""
+        self._fill_share()
+        at_once(self._prepare, self.machines)
+        self._form()
+        self.encamp(
+            f"ingress acme -email ops@example.com -accept-terms -directory {network.ACME_DIRECTORY}"
+            " -directory-ca acme.pem"
+        )
+        self.encamp("notifier apply ops.notifier.hcl")
+        self.encamp("backup-target apply offsite.backup-target.hcl")
+        self.encamp("var put -job db -job shop shop/db password=secret")
+        self.encamp("var put -job worker worker/queue key=secret")
+        # not the first leader, so that rounds can strike either
+        node = next(node["ID"] for node in self.read("node status") if node["Name"] == "m2")
+        for volume in VOLUMES:
+            text = f'name = "{volume}"\nnode_id = "{node}"\n' + (self.share / "volume.hcl").read_text()
+            (self.share / f"{volume}.volume.hcl").write_text(text)
+            self.encamp(f"volume create {volume}.volume.hcl")
+        files = [
+            "shop.nomad.hcl",
+            "db.nomad.hcl",
+            "notes/compose.yaml",
+            "worker.nomad.hcl",
+            "report.nomad.hcl",
+        ]
+        at_once(self.encamp, [f"job run {file}" for file in files])
+        # a new host name has a certificate from this authority until the ordered one arrives
+        self.clients.tls.load_verify_locations(cadata=self.encamp("ingress ca"))
+        with self.clients.watching():
+            if not wait_until(self.is_whole, 120):
+                errors = {request.job: request.error or "served" for request in self.timeline.requests}
+                raise Failure(f"the jobs were deployed, but do not all serve their clients: {errors}")
+            if not wait_until(lambda: self.timeline.health, 60):
+                raise Failure("no server lists the jobs over HTTP")
+        # the rounds meet a cluster that has been running for a while
+        at_once(Machine.sync, self.machines)
+
+    def _fill_share(self) -> None:
+        values = {
+            "@OUTSIDE@": outside.URL,
+            "@POSTGRES@": str(postgres_programs()),
+            # no round expects the nightly backup
+            "@HOUR@": str((time.gmtime().tm_hour - 1) % 24),
+        }
+        for file in self.share.glob("*.hcl"):
+            for placeholder, value in values.items():
+                file.write_text(file.read_text().replace(placeholder, value))
+        shutil.copy(network.ACME_CERTIFICATE, self.share)
+        (self.share / "backups").mkdir()
+        for libc, compiler in (("glibc", "gcc"), ("musl", "musl-gcc")):
+            image = self.share / f"{libc}.tar"
+            image.write_bytes(busybox_tar())
+            run(compiler, "-static", "-o", WORK / "lookup", _HERE / "image/lookup.c")
+            run("tar", "-rf", image, "-C", WORK, "lookup", "-C", _HERE / "image", "cgi-bin")
+
+    def _prepare(self, machine: Machine) -> None:
+        machine.boot()
+        machine.run("cp", "local.hcl", "/etc/encamp")
+        machine.run("systemctl", "start", "docker")
+        for libc in ("glibc", "musl"):
+            machine.run("docker", "import", f"{libc}.tar", f"notes:{libc}")
+
+    def _form(self) -> None:
+        first, *others = self.machines
+
+        def encamp(line: str, machine: Machine = first) -> str:
+            return machine.run(self._command, *line.split(), timeout_s=300)
+
+        encamp(f"cluster init -advertise {first.private_address}")
+        join_token = encamp("cluster token -role server -ingress -uses 2").split()[-1]
+        at_once(lambda machine: encamp(f"cluster join {join_token}", machine), others)
+        roots = network.ACME_ROOT.read_text() + encamp("cluster ca")
+        token = json.loads(encamp("acl token create -type management -json"))["SecretID"]
+        self.clients = Clients(self.machines, roots, token, self._cleanup)
+
+    # ---- commands ----
+
+    @property
+    def timeline(self) -> Timeline:
+        return self.clients.timeline
+
+    def encamp(self, line: str) -> str:
+        """Type a command on a server. Raises: Failure."""
+        self.timeline.remark(f"$ encamp {line}")
+        return self._type(line)
+
+    def insist(self, line: str) -> str:
+        """Repeat a command that undoes a step, until another step no longer prevents it. Raises: Failure."""
+        self.timeline.remark(f"$ encamp {line}")
+        return retry(lambda: self._type(line), 240)
+
+    def read(self, line: str) -> Any:
+        """The JSON of a command. It may choose what a step does, but never decides a verdict. Raises: Failure."""
+        return json.loads(retry(lambda: self._type(f"{line} -json"), 120))
+
+    def _type(self, line: str) -> str:
+        machine = min(self.machines, key=lambda machine: machine in self._struck)
+        return machine.run(self._command, *shlex.split(line), timeout_s=420)
+
+    # ---- what is true ----
+
+    def hosts_of(self, job: str) -> list[Machine]:
+        return [machine for machine in self.machines if machine.processes(TASKS[job])]
+
+    def host_of(self, job: str) -> Machine:
+        """Waits while the job has no process. Raises: Failure."""
+
+        def find() -> Machine:
+            hosts = self.hosts_of(job)
+            if not hosts:
+                raise Failure(f"{job} runs on no machine")
+            return hosts[0]
+
+        return retry(find, 120)
+
+    def victim(self) -> Machine:
+        if self.target != "leader":
+            return self.host_of(self.target)
+        peers = self.read("operator raft list-peers")
+        address = next(peer["Address"] for peer in peers if peer["Leader"])
+        return next(machine for machine in self.machines if f"{machine.private_address}:" in address)
+
+    def bound_to(self, machine: Machine) -> tuple[str, ...]:
+        """The jobs that cannot run without this machine's data. One without a process may be anywhere."""
+        return tuple(job for job in ("db", "notes") if self.hosts_of(job) in ([machine], []))
+
+    def is_whole(self) -> bool:
+        """Whether every job serves, and the shop with all its instances."""
+        return all(map(self.clients.is_served, JOBS)) and self.clients.shop_instances() == SHOP_COUNT
+
+    # ---- steps ----
+
+    @contextmanager
+    def operation(self, name: str, *machines: Machine, **exceptions: Any) -> Iterator[None]:
+        """Record a step in the timeline. `machines`: those that it strikes. `exceptions`: the fields of `Step`."""
+        step = Step(name, self.timeline.now_s(), **exceptions)
+        self.timeline.steps.append(step)
+        if machines:
+            self.timeline.remark(f"{name} strikes {', '.join(machine.name for machine in machines)}")
+        self._struck.update(machines)
+        try:
+            yield
+        finally:
+            self._struck.difference_update(machines)
+            step.end_s = self.timeline.now_s()
+
+    fault = partialmethod(operation, is_fault=True)
+
+    @contextmanager
+    def out_of_dns(self, machine: Machine) -> Iterator[None]:
+        """Clients use the other ingress nodes, until this one responds again or should do so."""
+        self.clients.ingresses.remove(machine)
+        try:
+            yield
+        finally:
+            with suppress(Failure):
+                retry(lambda: self.clients.fetch(f"{SHOP}/", machine), RECOVERY_S)
+            self.clients.ingresses.append(machine)

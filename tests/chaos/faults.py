@@ -1,0 +1,246 @@
+"""What goes wrong. Each fault ends by itself, and no operator repairs its consequences."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
+
+import psutil
+
+from tests.chaos import network, operations
+from tests.chaos.checks import ALERT_S, FAILOVER_S
+from tests.chaos.cluster import TASKS, Cluster
+from tests.chaos.machine import Machine
+from tests.chaos.programs import Failure, at_once, pause, retry
+from tests.chaos.timeline import JOBS
+from tests.support.disks import Disk
+
+#: long enough to see whether encamp has worked around a fault, and for systemd's watchdog.
+BRIEF_S = FAILOVER_S + 25
+#: long enough for an outage that must be reported.
+LONG_S = ALERT_S + 30
+#: after a time without a quorum, the servers are slower to notice a lost node. The next round must not meet that.
+_GRACE_S = 50
+
+# ---- processes ----
+
+
+class Process(NamedTuple):
+    #: a part of its command line.
+    pattern: str
+    #: the jobs whose requests pass through it. The control plane has none.
+    serves: tuple[str, ...] = ()
+
+
+_ROUTED = ("shop", "db", "notes")
+PROCESSES = {
+    "agent": Process("agent -config"),
+    "evaluator": Process("-m daemon.evaluation.worker"),
+    "supervisor": Process("-m plugins.supervisor"),
+    "http": Process("-m daemon.http"),
+    "dns": Process("-m daemon.node.dns"),
+    "ingress": Process("-m daemon.ingress", _ROUTED),
+    "caddy": Process("caddy run", _ROUTED),
+    "proxy": Process("-m daemon.proxy", _ROUTED),
+    "docker": Process("dockerd", ("notes",)),
+    "shop": Process(TASKS["shop"], ("shop",)),
+    "db": Process(TASKS["db"], ("db",)),
+}
+
+
+def _find(cluster: Cluster, name: str) -> tuple[Machine, psutil.Process]:
+    """On the victim if it has such a process, or else on another machine."""
+    machines = [cluster.victim(), *cluster.machines]
+
+    def search() -> tuple[Machine, psutil.Process]:
+        for machine in machines:
+            processes = machine.processes(PROCESSES[name].pattern)
+            if processes:
+                # the supervisor's parent has the same command line, as do the others' newly forked children
+                return machine, processes[1 if name == "supervisor" and len(processes) > 1 else 0]
+        raise Failure(f"no machine has a process {name!r}")
+
+    return retry(search, 90)
+
+
+@contextmanager
+def _suspended(processes: list[psutil.Process]) -> Iterator[None]:
+    for process in processes:
+        with suppress(psutil.NoSuchProcess):
+            process.suspend()
+    try:
+        yield
+    finally:
+        for process in processes:
+            with suppress(psutil.NoSuchProcess):
+                process.resume()
+
+
+def kill(name: str, cluster: Cluster) -> None:
+    machine, process = _find(cluster, name)
+    with cluster.fault(f"kill-{name}", machine, disturbs=PROCESSES[name].serves):
+        with suppress(psutil.NoSuchProcess):
+            process.kill()
+        pause(20)
+
+
+def suspend(name: str, cluster: Cluster) -> None:
+    machine, process = _find(cluster, name)
+    # nothing can take the place of the database, so its outage can only be reported
+    interrupts = ("db",) if name == "db" else ()
+    with cluster.fault(f"suspend-{name}", machine, disturbs=PROCESSES[name].serves, interrupts=interrupts):
+        with _suspended([process]):
+            pause(LONG_S if interrupts else BRIEF_S)
+
+
+def drain_beside_hung(cluster: Cluster) -> None:
+    """All instances of the shop hang but one, whose node is then drained."""
+    machine = cluster.host_of("shop")
+    _, *others = [process for host in cluster.machines for process in host.processes(TASKS["shop"])]
+    with cluster.fault("hung-instances", disturbs=("shop",)), _suspended(others):
+        pause(FAILOVER_S)
+        with operations.draining(cluster, machine):
+            pause(30)
+
+
+# ---- machines ----
+
+
+@contextmanager
+def _losing(cluster: Cluster, name: str, machine: Machine) -> Iterator[None]:
+    """The jobs with data on the machine wait for it, and the others fail over."""
+    with cluster.out_of_dns(machine):
+        with cluster.fault(name, machine, interrupts=cluster.bound_to(machine), disturbs=JOBS):
+            yield
+
+
+def _power_cycle(cluster: Cluster, machine: Machine, off_s: float) -> None:
+    with _losing(cluster, "power-loss", machine):
+        machine.lose_power()
+        pause(off_s)
+        machine.boot()
+
+
+def power_loss(cluster: Cluster) -> None:
+    _power_cycle(cluster, cluster.victim(), LONG_S)
+
+
+def power_loss_after_move(cluster: Cluster) -> None:
+    """The power fails before the kernel has written back the files of a new task."""
+    operations.move(cluster)
+    pause(5)
+    _power_cycle(cluster, cluster.host_of("db"), 0)
+
+
+def blackout(cluster: Cluster) -> None:
+    with cluster.fault("blackout", *cluster.machines, interrupts=JOBS):
+        at_once(Machine.lose_power, cluster.machines)
+        pause(5)
+        at_once(Machine.boot, cluster.machines)
+    pause(_GRACE_S)
+
+
+# ---- disks ----
+
+
+def _fill(cluster: Cluster, name: str, machine: Machine, disk: Disk) -> None:
+    with cluster.fault(name, machine, interrupts=cluster.bound_to(machine)):
+        disk.fill()
+        pause(BRIEF_S)
+        disk.free()
+
+
+def full_disk(cluster: Cluster) -> None:
+    machine = cluster.victim()
+    _fill(cluster, "full-disk", machine, machine.root_disk)
+
+
+def full_data_disk(cluster: Cluster) -> None:
+    machine = cluster.victim()
+    _fill(cluster, "full-data-disk", machine, machine.data_disk)
+
+
+def missing_disk(cluster: Cluster) -> None:
+    """A machine boots without the disk of its volumes, and later with it."""
+    machine = cluster.victim()
+    with _losing(cluster, "missing-disk", machine):
+        machine.lose_power()
+        machine.boot(has_data_disk=False)
+        pause(LONG_S)
+        with cluster.fault("power-loss", disturbs=JOBS):
+            machine.lose_power()
+            machine.boot()
+
+
+# ---- the network ----
+
+
+def partition(cluster: Cluster) -> None:
+    """A machine reaches no other."""
+    machine = cluster.victim()
+    ports = f'"{machine.name}-*"'
+    with _losing(cluster, "partition", machine), network.dropping(f"iifname {ports}", f"oifname {ports}"):
+        pause(BRIEF_S)
+
+
+def broken_link(cluster: Cluster) -> None:
+    """A machine's packets do not reach one of the others."""
+    sender = cluster.victim()
+    receiver = next(machine for machine in cluster.machines if machine is not sender)
+    interrupts = cluster.bound_to(sender) + cluster.bound_to(receiver)
+    with cluster.fault("broken-link", sender, receiver, interrupts=interrupts, disturbs=JOBS):
+        with network.dropping(f'iifname "{sender.name}-*" oifname "{receiver.name}-*"'):
+            pause(BRIEF_S)
+
+
+def lost_quorum(cluster: Cluster) -> None:
+    """The agents do not reach each other, but the tasks do. Only a leader launches periodic jobs."""
+    control_plane = "meta l4proto { tcp, udp } th dport { 4647, 4648, 4650 }"
+    with cluster.fault("lost-quorum", interrupts=("report",)), network.dropping(control_plane):
+        pause(BRIEF_S)
+    pause(_GRACE_S)
+
+
+def changed_address(cluster: Cluster) -> None:
+    """A machine has another private address for a while."""
+    machine = cluster.victim()
+    other = f"{network.SUBNETS['lan']}.99"
+
+    def set_address(address: str) -> None:
+        machine.run("ip", "-4", "address", "flush", "dev", "lan")
+        machine.run("ip", "address", "add", f"{address}/24", "dev", "lan")
+
+    with _losing(cluster, "changed-address", machine):
+        set_address(other)
+        pause(LONG_S)
+        set_address(machine.private_address)
+
+
+# ---- what a task needs to start ----
+
+
+def _replace_worker(cluster: Cluster) -> None:
+    for alloc in cluster.read("job allocs worker"):
+        if alloc["DesiredStatus"] == "run":
+            cluster.encamp(f"alloc stop -detach {alloc['ID']}")
+
+
+def purged_variable(cluster: Cluster) -> None:
+    with cluster.fault("purged-variable", interrupts=("worker",)):
+        try:
+            cluster.encamp("var purge worker/queue")
+            _replace_worker(cluster)
+            pause(LONG_S)
+        finally:
+            cluster.insist("var put -force -job worker worker/queue key=secret")
+
+
+def hanging_prestart(cluster: Cluster) -> None:
+    with cluster.fault("hanging-prestart", interrupts=("worker",)):
+        cluster.clients.outside.is_queue_ready = False
+        try:
+            _replace_worker(cluster)
+            pause(LONG_S)
+        finally:
+            cluster.clients.outside.is_queue_ready = True

@@ -1,0 +1,66 @@
+"""The version of encamp that is judged."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from tests import ROOT
+from tests.chaos.programs import Failure, run
+
+_PRINT_PATHS = "import sys; print(sys.prefix, sys.base_prefix, *sys.path, sep='\\n')"
+
+
+class Installation(NamedTuple):
+    command: Path
+    #: what a machine must see to run it, besides /usr.
+    directories: list[Path]
+
+
+def find(name: str, cache: Path) -> Installation:
+    """`name`: the path of an installed `encamp` command, or a revision of this repository. Raises: Failure."""
+    command = Path(name).resolve() if Path(name).is_file() else _install(name, cache)
+    python = command.with_name("python3")
+    if not python.exists() or not os.access(command, os.X_OK):
+        raise Failure(f"{command} is not the `encamp` command of a virtual environment or of the installer")
+    directories: list[Path] = []
+    for path in sorted(map(Path, run(python, "-I", "-c", _PRINT_PATHS).splitlines())):
+        if path.is_dir() and not any(map(path.is_relative_to, ["/usr", *directories])):
+            directories.append(path)
+    # the machines cannot cache bytecode there, so each of their processes would compile all that it imports
+    with suppress(Failure):
+        packages = [directory / name for directory in directories for name in ("daemon", "plugins", "gossip")]
+        run(
+            python,
+            "-m",
+            "compileall",
+            "-q",
+            "-j0",
+            command.parents[1],
+            *filter(Path.is_dir, packages),
+            timeout_s=600,
+        )
+    return Installation(command, directories)
+
+
+def _install(revision: str, cache: Path) -> Path:
+    try:
+        commit = run("git", "-C", ROOT, "rev-parse", "--verify", f"{revision}^{{commit}}").strip()
+    except Failure:
+        raise Failure(f"{revision!r} is neither a file nor a revision of this repository") from None
+    place = cache.resolve() / commit
+    cache.mkdir(parents=True, exist_ok=True)
+    with (cache / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (place / "installed").exists():
+            print(f"installing {revision} into {place} ...")
+            shutil.rmtree(place, ignore_errors=True)
+            run(sys.executable, "-m", "venv", place)
+            run(place / "bin/pip", "install", f"git+{ROOT.as_uri()}@{commit}", timeout_s=1200)
+            (place / "installed").touch()
+    return place / "bin/encamp"

@@ -1,0 +1,184 @@
+"""A machine: namespaces with their own boot id, systemd, Docker, firewall, and two ext4 disks.
+
+It shares only /usr and encamp's installation with this computer, both read-only.
+"""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import uuid
+from contextlib import suppress
+from pathlib import Path
+
+import psutil
+
+from tests.chaos import network
+from tests.chaos.installation import Installation
+from tests.chaos.programs import Failure, retry, run
+from tests.chaos.sandbox import Cgroup
+from tests.support.disks import Disk
+
+#: a network share of all machines, and the mount point of the second disk.
+SHARE = "/mnt/share"
+DATA = "/mnt/data"
+#: what the production guide opens to everybody.
+PUBLIC_PORTS = (80, 443, 4646)
+#: mapped ports pass a default policy, but not a rule for their interface (docs/manual/networks.md).
+NO_PUBLIC_FORWARDING = "FORWARD -i wan -p tcp --syn -j REJECT --reject-with tcp-reset"
+
+_FIREWALL = f"""\
+*filter
+:INPUT DROP
+:FORWARD DROP
+-A INPUT -i lo -j ACCEPT
+-A INPUT -i lan -j ACCEPT
+-A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
+-A INPUT -i wan -p tcp -m multiport --dports {",".join(map(str, PUBLIC_PORTS))} -j ACCEPT
+-A INPUT -i wan -p tcp -j REJECT --reject-with tcp-reset
+-A {NO_PUBLIC_FORWARDING}
+COMMIT
+"""
+_DIRECTORIES = "dev proc sys run usr root tmp var/lib var/log var/tmp mnt/data etc/encamp etc/default etc/ssl"
+#: the rest of this computer's /etc stays out, because it may configure a real cluster or engine.
+_ETC = "alternatives group ld.so.cache nsswitch.conf os-release passwd protocols services ssl/certs"
+_UNITS = ("systemd-journald.service", "systemd-journal-flush.service", "dbus.service", "docker.service")
+_JOIN_CGROUPS = 'for group in $CGROUPS; do echo 0 >"$group/cgroup.procs"; done; exec unshare --cgroup "$@"'
+
+
+class Machine:
+    def __init__(self, number: int, directory: Path, cgroup: Cgroup, installation: Installation) -> None:
+        self.name = f"m{number}"
+        self.private_address = f"{network.SUBNETS['lan']}.{number}"
+        self.public_address = f"{network.SUBNETS['wan']}.{number}"
+        self.root_disk = Disk(directory / self.name / "root", 8000)
+        self.data_disk = Disk(directory / self.name / "data", 4000)
+        self._number = number
+        self._parent_cgroup = cgroup
+        self._console = directory / self.name / "console"
+        # not on a disk, so that the last lines before a power loss can be read
+        self._journal = directory / self.name / "journal"
+        self._journal.mkdir()
+        self._binds = [("ro", path, path) for path in installation.directories]
+        self._binds += [("rw", directory / "share", SHARE), ("rw", self._journal, "/var/log/journal")]
+        self._process: psutil.Popen | None = None
+        self.root_disk.mount()
+        self.data_disk.mount()
+        self._install_system()
+
+    def _install_system(self) -> None:
+        root = self.root_disk.place
+        for name in _DIRECTORIES.split():
+            (root / name).mkdir(parents=True)
+        (root / "tmp").chmod(0o1777)
+        (root / "var/run").symlink_to("/run")
+        for name in ("bin", "sbin", "lib", "lib64"):
+            (root / name).symlink_to(f"usr/{name}")
+        for name in _ETC.split():
+            if Path("/etc", name).exists():
+                run("cp", "-a", f"/etc/{name}", root / "etc" / name)
+        (root / "etc/machine-id").write_text(f"{uuid.uuid4().hex}\n")
+        (root / "etc/hostname").write_text(f"{self.name}\n")
+        (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n")
+        (root / "etc/resolv.conf").write_text(f"nameserver {network.RESOLVER}\n")
+        enabled = root / "etc/systemd/system/multi-user.target.wants"
+        enabled.mkdir(parents=True)
+        for unit in _UNITS:
+            (enabled / unit).symlink_to(f"/lib/systemd/system/{unit}")
+
+    # ---- power ----
+
+    def boot(self, *, has_data_disk: bool = True) -> None:
+        """Returns as soon as systemd runs."""
+        network.plug_in(self.name, self._number)
+        in_network = ("nsenter", f"--net=/run/netns/{self.name}")
+        run(*in_network, "iptables-restore", stdin=_FIREWALL)
+        self._cgroup = self._parent_cgroup.create(self.name)
+        command = [*in_network, "unshare", "--mount", "--uts", "--ipc", "--pid", "--fork"]
+        command += [
+            "env",
+            f"CGROUPS={' '.join(map(str, self._cgroup.directories))}",
+            "sh",
+            "-ec",
+            _JOIN_CGROUPS,
+            "sh",
+        ]
+        command += [Path(__file__).with_name("boot.sh"), self.name, self.root_disk.place]
+        for bind in self._binds:
+            command += bind
+        if has_data_disk:
+            command += ["rw", self.data_disk.place, DATA]
+        with self._console.open("w") as console:
+            self._process = psutil.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=console, stderr=console, start_new_session=True
+            )
+        try:
+            retry(lambda: self.run("test", "-S", "/run/systemd/private"), 60)
+        except Failure as failure:
+            raise Failure(f"{self.name} did not boot: {self._console.read_text() or failure}") from None
+
+    def shut_down(self) -> None:
+        assert self._process is not None
+        with suppress(Failure):  # the command may be among the first processes that end
+            self.run("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "poweroff.target")
+        try:
+            self._process.wait(420)
+            self.sync()
+        except psutil.TimeoutExpired:
+            raise Failure(f"{self.name} did not shut down within 7 minutes") from None
+        finally:
+            self.lose_power()
+
+    def sync(self) -> None:
+        run("sync", "--file-system", self.root_disk.place, self.data_disk.place)
+
+    def lose_power(self) -> None:
+        """No peer is told, and what was not synced is gone. Idempotent."""
+        if self._process is None:
+            return
+        for process in self.processes():
+            with suppress(psutil.Error):
+                process.suspend()
+        network.unplug(self.name)
+        for disk in (self.root_disk, self.data_disk):
+            disk.lose_power()
+        for process in self.processes():
+            with suppress(psutil.Error):
+                process.kill()
+        self._process.wait(60)
+        self._process = None
+        self._cgroup.remove()
+        for disk in (self.root_disk, self.data_disk):
+            disk.replug()
+
+    def remove(self) -> None:
+        self.lose_power()
+        self.root_disk.unmount()
+        self.data_disk.unmount()
+        shutil.rmtree(self._journal.parent)
+
+    # ---- inside ----
+
+    def run(self, *words: str | Path, timeout_s: float = 120) -> str:
+        """Run a command as root, in the share. Raises: Failure."""
+        first = self.processes()[:1]
+        if not first:
+            raise Failure(f"{self.name} is off")
+        inside = ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
+        return run(*words, prefix=inside, timeout_s=timeout_s)
+
+    def processes(self, pattern: str = "") -> list[psutil.Process]:
+        """Those with this text in their command line, each before its children."""
+        parent = self._process
+        if parent is None:
+            return []
+        found = []
+        with suppress(psutil.Error):
+            for process in parent.children(recursive=True):
+                with suppress(psutil.Error):
+                    if not pattern or pattern in " ".join(process.cmdline()):
+                        found.append(process)
+        return found
+
+    def journal(self) -> str:
+        return run("journalctl", "--directory", self._journal, "--utc", "--output=short-precise")

@@ -1,0 +1,78 @@
+"""Plays one round: its actions, the wait for the recovery, and then all checks."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import NamedTuple
+
+from tests.chaos import audits, checks
+from tests.chaos.clients import Repeated
+from tests.chaos.cluster import SHOP_COUNT, Cluster
+from tests.chaos.programs import Failure, at_once, pause, wait_until
+from tests.chaos.rounds import ACTIONS, Round
+from tests.chaos.timeline import JOBS, Timeline
+
+#: between the starts of two actions, so that the second one meets the first in its middle.
+_STAGGER_S = 3
+#: a job that does not return must be watched until its alert is due.
+_WATCH_S = checks.ALERT_S + 10
+#: an alert is resolved after 15 s without its condition, after 60 s the second time, and messages are 30 s apart.
+_RESOLVE_S = 150
+
+
+class Result(NamedTuple):
+    round: Round
+    timeline: Timeline
+    seconds: float
+    #: all jobs serve and no alert is open, so nothing of this round can hide a violation in the next one.
+    is_clean: bool
+
+
+def play(cluster: Cluster, round_: Round) -> Result:
+    timeline = cluster.clients.timeline = Timeline()
+    cluster.target = round_.target
+    with cluster.clients.watching(), Repeated(partial(audits.single_writer, cluster), 2):
+        at_once(partial(_act, cluster, round_), round_.actions)
+        is_clean = _recovers(cluster) and _resolves_alerts(cluster)
+        # a job that does not serve has been reported already
+        if cluster.clients.is_served("db"):
+            audits.rows(cluster)
+        if cluster.clients.is_served("notes"):
+            audits.mounts(cluster)
+        audits.ports(cluster)
+    timeline.violations += checks.violations(timeline)
+    return Result(round_, timeline, timeline.now_s(), is_clean)
+
+
+def _act(cluster: Cluster, round_: Round, name: str) -> None:
+    pause(_STAGGER_S * round_.actions.index(name))
+    try:
+        ACTIONS[name].run(cluster)
+    except Failure as failure:
+        cluster.timeline.remark(f"{name} has failed: {failure}")
+        # beside another action, an honest refusal is a correct outcome
+        if len(round_.actions) == 1:
+            cluster.timeline.report(1, "failed-action", name, str(failure))
+
+
+def _recovers(cluster: Cluster) -> bool:
+    # what the last command has ordered may not have reached the clients yet
+    pause(12)
+    if wait_until(cluster.is_whole, _WATCH_S):
+        return True
+    if all(map(cluster.clients.is_served, JOBS)):
+        message = f"{cluster.clients.shop_instances()} instances respond instead of {SHOP_COUNT}"
+        cluster.timeline.report(3, "wrong-count", "shop", message)
+    return False
+
+
+def _resolves_alerts(cluster: Cluster) -> bool:
+    timeline = cluster.timeline
+    if wait_until(lambda: not checks.open_alerts(timeline.messages), _RESOLVE_S):
+        return True
+    for alert in checks.open_alerts(timeline.messages):
+        # from its third return on, the manual lets an alert stay open for longer than we wait
+        if cluster.clients.firings[alert.id] < 3:
+            message = f"{alert.id} is still open {_RESOLVE_S} s after the recovery"
+            timeline.report(2, "unresolved-alert", alert.job or "cluster", message)
+    return False

@@ -1,0 +1,98 @@
+"""The catalog of rounds, and how they are chosen."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from itertools import combinations
+from typing import NamedTuple
+
+from tests.chaos import faults, operations
+from tests.chaos.cluster import Cluster
+
+TARGETS = ("db", "notes", "worker", "leader")
+
+
+class Action(NamedTuple):
+    run: Callable[[Cluster], None]
+    #: what it needs for itself, so that it can be undone: two actions run at once only if these are disjoint.
+    owns: frozenset[str]
+
+
+def _actions(owns: str, *functions: Callable[[Cluster], None]) -> dict[str, Action]:
+    return {
+        function.__name__.replace("_", "-"): Action(function, frozenset(owns.split()))
+        for function in functions
+    }
+
+
+OPERATIONS = {
+    **_actions("shop", operations.deploy, operations.canary, operations.failing_version, operations.scale),
+    **_actions("shop", operations.edit_route, operations.rename_route),
+    **_actions("restarts", operations.restart),
+    **_actions("nodes", operations.drain, operations.rebalance),
+    **_actions("nodes db notes", operations.evacuate),
+    **_actions("nodes machines", operations.reboot),
+    **_actions("db", operations.move, operations.backup, operations.restore),
+    **_actions("room", operations.compete),
+    **_actions("room db", operations.crowded_backup),
+    **_actions("notes", operations.edit_compose, operations.musl_image, operations.private_port),
+}
+FAULTS = {
+    **_actions("machines", faults.power_loss, faults.blackout, faults.full_disk, faults.full_data_disk),
+    **_actions("machines", faults.partition, faults.broken_link, faults.lost_quorum, faults.changed_address),
+    **_actions("machines", faults.missing_disk, faults.purged_variable, faults.hanging_prestart),
+    **_actions("machines db", faults.power_loss_after_move),
+    **_actions("machines nodes shop restarts", faults.drain_beside_hung),
+}
+SIGNALS = {
+    f"{send.__name__}-{name}": Action(partial(send, name), frozenset({"machines"}))
+    for send in (faults.kill, faults.suspend)
+    for name in faults.PROCESSES
+}
+ACTIONS = OPERATIONS | FAULTS | SIGNALS | _actions("", operations.quiet)
+
+
+@dataclass(frozen=True)
+class Round:
+    """Actions that run at once, written as `deploy+power-loss@leader`."""
+
+    actions: tuple[str, ...]
+    target: str = "db"
+
+    def __str__(self) -> str:
+        name = "+".join(self.actions)
+        return name if self.target == "db" else f"{name}@{self.target}"
+
+    @classmethod
+    def parse(cls, text: str) -> Round:
+        """Raises: ValueError."""
+        names, _, target = text.partition("@")
+        actions = tuple(names.split("+"))
+        for name in actions:
+            if name not in ACTIONS:
+                raise ValueError(f"there is no round {name!r}; choose from: {' '.join(ACTIONS)}")
+        if target and target not in TARGETS:
+            raise ValueError(f"there is no target {target!r}; choose from: {' '.join(TARGETS)}")
+        for first, second in combinations(actions, 2):
+            if not _can_overlap(first, second):
+                raise ValueError(f"{first} and {second} change the same thing; run one after the other")
+        return cls(actions, target or "db")
+
+
+def _can_overlap(first: str, second: str) -> bool:
+    return ACTIONS[first].owns.isdisjoint(ACTIONS[second].owns)
+
+
+def random_rounds(seed: int) -> Iterator[Round]:
+    """Half of them begin with an operation, and four in ten have an operation beside the first action."""
+    source = random.Random(seed)
+    while True:
+        kind = source.choice([OPERATIONS, OPERATIONS, FAULTS, SIGNALS])
+        actions = [source.choice(list(kind))]
+        if source.random() < 0.4:
+            actions.append(source.choice([name for name in OPERATIONS if _can_overlap(actions[0], name)]))
+        source.shuffle(actions)
+        yield Round(tuple(actions), source.choice(TARGETS))

@@ -1,0 +1,3 @@
+services:
+  store:
+    ports: ["6379:8080"]

@@ -1,0 +1,3 @@
+name              = "offsite"
+repository        = "/mnt/share/backups"
+snapshot_interval = "1h"

@@ -1,0 +1,14 @@
+job "report" {
+  type = "batch"
+  periodic { crons = ["* * * * *"] }
+
+  group "report" {
+    task "send" {
+      driver = "exec"
+      config {
+        command = "/usr/bin/curl"
+        args    = ["-fsS", "--max-time", "10", "@OUTSIDE@/report"]
+      }
+    }
+  }
+}

@@ -1,0 +1,115 @@
+"""What was done and seen in a round. Times are seconds since its start."""
+
+from __future__ import annotations
+
+import math
+import time
+from dataclasses import dataclass, field
+from itertools import groupby
+
+from tests.support.known_failures import Violation
+
+#: the jobs that have a client.
+JOBS = ("shop", "db", "notes", "worker", "report")
+
+
+@dataclass
+class Step:
+    """An operation or a fault, with the exceptions that the guarantees make for it."""
+
+    name: str
+    start_s: float
+    end_s: float = math.inf
+    is_fault: bool = False
+    #: jobs that may be down until the step has ended and they have started again.
+    interrupts: tuple[str, ...] = ()
+    #: jobs that may fail until encamp has noticed the fault and worked around it.
+    disturbs: tuple[str, ...] = ()
+    #: jobs about which an operation rightly causes an alert.
+    alerts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, order=True)
+class Request:
+    start_s: float
+    end_s: float
+    job: str
+    #: empty if it succeeded.
+    error: str = ""
+
+
+@dataclass(frozen=True)
+class Message:
+    """An alert in a notification."""
+
+    time_s: float
+    id: str
+    job: str
+    status: str
+    summary: str = ""
+
+
+@dataclass(frozen=True)
+class Health:
+    """What encamp said about a job."""
+
+    time_s: float
+    job: str
+    word: str
+
+
+@dataclass(frozen=True)
+class Outage:
+    """From a failed request to the next successful one."""
+
+    job: str
+    start_s: float
+    end_s: float
+    error: str
+
+    @property
+    def seconds(self) -> float:
+        return self.end_s - self.start_s
+
+
+@dataclass
+class Timeline:
+    """Several threads append to its lists."""
+
+    steps: list[Step] = field(default_factory=list)
+    requests: list[Request] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+    health: list[Health] = field(default_factory=list)
+    #: commands and details, only for readers.
+    remarks: list[tuple[float, str]] = field(default_factory=list)
+    violations: list[Violation] = field(default_factory=list)
+    zero_s: float = field(default_factory=time.monotonic)
+
+    def now_s(self) -> float:
+        return time.monotonic() - self.zero_s
+
+    def remark(self, text: str) -> None:
+        self.remarks.append((self.now_s(), text))
+
+    def steps_until(self, time_s: float) -> list[Step]:
+        return [step for step in self.steps if step.start_s <= time_s]
+
+    def violation(self, guarantee: int, check: str, subject: str, time_s: float, message: str) -> Violation:
+        during = frozenset(step.name for step in self.steps_until(time_s))
+        return Violation(guarantee, check, subject, during, time_s, message)
+
+    def report(self, guarantee: int, check: str, subject: str, message: str) -> None:
+        """Add a violation that is found now."""
+        self.violations.append(self.violation(guarantee, check, subject, self.now_s(), message))
+
+    def requests_of(self, job: str) -> list[Request]:
+        return sorted(request for request in self.requests if request.job == job)
+
+    def outages(self, job: str) -> list[Outage]:
+        runs = [list(run) for _, run in groupby(self.requests_of(job), lambda request: bool(request.error))]
+        outages = []
+        for run, following in zip(runs, [*runs[1:], []], strict=False):
+            if run[0].error:
+                end_s = following[0].start_s if following else run[-1].end_s
+                outages.append(Outage(job, run[0].start_s, end_s, run[0].error))
+        return outages

@@ -1,0 +1,120 @@
+"""The checks of `make chaos` on invented timelines: each reports what it should, and nothing else."""
+
+import itertools
+
+import pytest
+
+from tests.chaos import checks, report
+from tests.chaos.play import Result
+from tests.chaos.rounds import ACTIONS, Round, random_rounds
+from tests.chaos.timeline import Health, Message, Request, Step, Timeline
+from tests.support import known_failures
+from tests.support.known_failures import KnownFailure
+
+DEPLOY = Step("deploy", 10, 100)
+BACKUP = Step("backup", 10, 20, interrupts=("db",))
+HUNG_AGENT = Step("suspend-agent", 10, 80, is_fault=True)
+CRASH = Step("kill-db", 10, 200, is_fault=True, disturbs=("db",))
+POWER_LOSS = Step("power-loss", 10, 200, is_fault=True, interrupts=("db",))
+
+
+def timeline(steps, down=(), job="db", **more):
+    """One request a second, of which those at the times in `down` fail."""
+    requests = [Request(time_s, time_s + 0.1, job, "503" if time_s in down else "") for time_s in range(400)]
+    return Timeline(steps, requests, **more)
+
+
+def found(*arguments, **more):
+    return [violation.check for violation in checks.violations(timeline(*arguments, **more))]
+
+
+def alert(time_s, status="firing", job="db"):
+    return Message(time_s, f"job/default/{job}", job, status)
+
+
+@pytest.mark.parametrize(
+    ("steps", "down", "expected"),
+    [
+        ([], [], []),
+        ([], [50], ["outage-at-rest"]),
+        ([DEPLOY], [50], ["planned-outage"]),
+        ([DEPLOY], [150], ["planned-outage"]),
+        ([BACKUP], range(11, 40), []),
+        ([BACKUP], range(5, 40), ["outage-at-rest"]),
+        ([BACKUP], range(11, 90), ["no-recovery"]),
+        ([HUNG_AGENT], [20], ["outage-in-fault"]),
+        ([CRASH], range(11, 40), []),
+        ([CRASH], range(11, 70), ["outage-in-fault"]),
+        ([CRASH, Step("drain", 60, 90)], [12, 70], ["planned-outage"]),
+    ],
+)
+def test_a_request_may_fail_only_while_a_step_excuses_it(steps, down, expected):
+    assert found(steps, down) == expected
+
+
+def test_an_excuse_covers_only_its_job():
+    assert found([BACKUP], [15], job="shop") == ["planned-outage"]
+
+
+@pytest.mark.parametrize(
+    ("messages", "expected"),
+    [
+        ([alert(90)], []),
+        ([], ["unreported-outage"]),
+        ([alert(150)], ["unreported-outage"]),
+        ([alert(90, job="shop")], ["unreported-outage"]),
+        ([alert(70), alert(100, "resolved")], ["unreported-outage"]),
+    ],
+)
+def test_a_long_outage_needs_an_open_alert_about_its_job(messages, expected):
+    assert found([POWER_LOSS], range(11, 210), messages=messages) == expected
+
+
+@pytest.mark.parametrize(("time_s", "expected"), [(15, []), (70, ["shown-healthy"]), (105, [])])
+def test_a_job_that_is_down_is_not_listed_as_healthy(time_s, expected):
+    health = [Health(time_s, "db", "healthy"), Health(70, "shop", "healthy"), Health(75, "db", "degraded")]
+    assert found([POWER_LOSS], range(11, 100), health=health) == expected
+
+
+def test_an_alert_needs_a_cause():
+    assert found([BACKUP], range(11, 20), messages=[alert(90)]) == ["false-alarm"]
+    assert found([Step("failing-version", 10, 60, alerts=("db",))], messages=[alert(90)]) == []
+
+
+def test_an_outage_lasts_until_the_next_success_or_the_end():
+    outages = timeline([], [3, 4, 398, 399]).outages("db")
+    assert [(outage.start_s, outage.end_s) for outage in outages] == [(3, 5), (398, 399.1)]
+
+
+def test_a_known_failure_covers_only_its_cause_and_must_be_shown_by_its_round():
+    entry = KnownFailure("x", ("planned-outage",), ("db",), ("deploy",), round="deploy")
+
+    def judged(name, step, down, job="db"):
+        seen = timeline([step], down, job)
+        seen.violations += checks.violations(seen)
+        result = Result(Round.parse(name), seen, 400, True)
+        return len(known_failures.unexplained(seen.violations, [entry])), report.fixed(result, [entry])
+
+    assert judged("deploy", DEPLOY, [50]) == (0, [])
+    assert judged("deploy", DEPLOY, []) == (0, [entry])
+    assert judged("deploy", DEPLOY, [50], "shop") == (1, [entry])
+    assert judged("drain", Step("drain", 10, 100), [50]) == (1, [])
+
+
+def test_each_known_failure_names_its_round_as_the_table_does():
+    names = [entry.round for entry in known_failures.load() if entry.round]
+    assert [str(Round.parse(name)) for name in names] == names
+
+
+def test_random_rounds_reach_every_action_and_can_be_repeated_by_name():
+    rounds = list(itertools.islice(random_rounds(1), 2000))
+    assert rounds == list(itertools.islice(random_rounds(1), 2000))
+    assert {name for round_ in rounds for name in round_.actions} == set(ACTIONS) - {"quiet"}
+    assert {len(round_.actions) for round_ in rounds} == {1, 2}
+    assert [Round.parse(str(round_)) for round_ in rounds] == rounds
+
+
+@pytest.mark.parametrize("text", ["", "deplyo", "deploy+", "deploy@m1", "deploy+canary", "@db"])
+def test_a_wrong_name_is_refused(text):
+    with pytest.raises(ValueError, match=r"choose from|one after the other"):
+        Round.parse(text)
