@@ -15,13 +15,23 @@ from daemon.model.route import Route
 
 Matcher = dict[str, Any]
 
-_SEPARATORS = r"((;[^/]*)?[/\\])+"
+#: the path is decoded, so any slash after a semicolon may have been a `%2F` inside the parameter.
+_SEPARATORS = r"((;.*)?[/\\])+"
 _END_OF_SEGMENT = r"([/\\;]|$)"
 
 #: an expression, because `path_regexp` sees only the cleaned path, and `vars_regexp` expands the `{braces}` in a path.
 HAS_DOT_SEGMENT: Matcher = {
     "expression": r'{http.request.uri.path}.matches(r"[/\\]\.\.?' + _END_OF_SEGMENT + '")'
 }
+
+
+def merge_leading_slashes(routes: Iterable[Route]) -> list[dict[str, Any]]:
+    """A rewrite for the hosts on which the path matters: URL parsers read `//a/b` as the path /b of the host a."""
+    hosts = {name for route in routes if route.path != "/" for name in _host(route)["host"]}
+    if not hosts:
+        return []
+    rewrite = {"handler": "rewrite", "path_regexp": [{"find": "^//+", "replace": "/"}]}
+    return [{"match": [{"host": sorted(hosts), "path": ["//*"]}], "handle": [rewrite]}]
 
 
 def served(route: Route) -> Matcher:
@@ -36,7 +46,7 @@ def protected(route: Route, paths_of_host: Iterable[str]) -> list[Matcher]:
     matchers = [served(route)]
     if route.path != "/":
         segments = "".join(_SEPARATORS + re.escape(segment) for segment in route.path.split("/")[1:])
-        matchers.append(_host(route) | {"path_regexp": {"pattern": f"(?i)^{segments}{_END_OF_SEGMENT}"}})
+        matchers.append(_host(route) | {"path_regexp": {"pattern": f"(?is)^{segments}{_END_OF_SEGMENT}"}})
 
     prefix = route.path.lower().rstrip("/") + "/"
     below = [path for path in paths_of_host if path != "/" and path.lower().startswith(prefix)]

@@ -27,7 +27,8 @@ class Handler(BaseHTTPRequestHandler):
             "dropped": self.dropped,
             "version": sys.argv[2],
             "alloc": os.environ.get("NOMAD_ALLOC_ID"),
-            "path": self.path,
+            # `self.path` has its leading slashes merged
+            "path": self.requestline.split()[1],
             "size": size,
         }
         body = json.dumps(about | dict(self.headers)).encode()

@@ -34,9 +34,11 @@ SEGMENTS = (
     "%7B",
     "%7D",
 )
-SEPARATORS = ("/", "//", "%2F", "\\", ";a=b/")
+SEPARATORS = ("/", "//", "%2F", "\\", ";a%2Fb/")
 #: what web servers and frameworks do to a path before they choose a handler. Each does some of it.
 STEPS = (
+    lambda path: re.sub("^//+[^/]*", "", path),
+    lambda path: re.sub(";[^/]*", "", path),
     unquote,
     str.lower,
     lambda path: path.replace("\\", "/"),
@@ -60,8 +62,10 @@ def is_protected(path):
 def spellings():
     for first, second in itertools.product(SEGMENTS, repeat=2):
         for separator in SEPARATORS:
-            for end in ("", "/admin", "%2Fx", ";a"):
+            for end in ("", "/admin", "%2Fx"):
                 yield f"/{first}{separator}{second}{end}"
+    for start in ("//x", "///x", "//x%2Fy", "/%2Fx", "//%2Fx", "/%2Fx|", "/;%2Fx", "/;%0a%2Fx"):
+        yield f"{start}/admin"
     yield from ("/admin/{/../../x}", "/;a/admin", "/\\admin", "/admin/%ff/../..", "/admin;%0a/x")
 
 
@@ -89,6 +93,7 @@ def test_a_protected_path_is_protected_in_every_spelling(machines):
         assert shop.once(path).get("path") == path
     for path in ("/admin;a", "/admin/OPEN", "/admin/a%2Fb"):
         assert shop.once(path, **PASSWORD).get("path") == path
+    assert shop.once("///a%2Fb//c?d//e")["path"] == "/a%2Fb//c?d//e"
     assert shop.once("/tls;a")["location"] == "https://shop.example.com/tls;a"
     secure = Browser(desk, node, ca=node.as_root("ingress", "ca"))
     assert [secure.once(path)["status"] for path in ("/tls;a", "/tls/../x", "/x")] == [401, 400, 200]
