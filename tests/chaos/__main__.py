@@ -52,6 +52,8 @@ def main() -> int:
         return sandboxed(partial(_run, options, rounds))
     except (Failure, ValueError, OSError) as error:
         parser.error(str(error))
+    except KeyboardInterrupt:
+        return 130
 
 
 def _choose_rounds(options: argparse.Namespace) -> Iterable[Round]:

@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from tests.chaos.timeline import JOBS, Message, Outage, Request, Step, Timeline
 from tests.support.known_failures import Violation
 
-#: to notice a lost machine or a crash, wait for the restart delay, and start a task.
-FAILOVER_S = 45
 #: to start a task that an operation has stopped.
 RESTART_S = 45
 #: to boot, elect a leader, wait for the reschedule delay, and start the slowest task.
@@ -36,7 +34,7 @@ def _excused_until_s(step: Step, job: str) -> float | None:
     if job in step.interrupts:
         return step.end_s + (RECOVERY_S if step.is_fault else RESTART_S)
     if job in step.disturbs:
-        return step.start_s + FAILOVER_S
+        return step.start_s + step.failover_s
     return None
 
 

@@ -9,11 +9,11 @@ from typing import NamedTuple
 import psutil
 
 from tests.chaos import network, operations
-from tests.chaos.checks import ALERT_S, FAILOVER_S
+from tests.chaos.checks import ALERT_S
 from tests.chaos.cluster import TASKS, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, at_once, pause, retry
-from tests.chaos.timeline import JOBS
+from tests.chaos.timeline import FAILOVER_S, JOBS
 from tests.support.disks import Disk
 
 #: long enough to see whether encamp has worked around a fault, and for systemd's watchdog.
@@ -22,6 +22,8 @@ BRIEF_S = FAILOVER_S + 25
 LONG_S = ALERT_S + 30
 #: after a time without a quorum, the servers are slower to notice a lost node. The next round must not meet that.
 _GRACE_S = 50
+#: to replace or avoid a process that hangs.
+_HUNG_S = 30
 
 # ---- processes ----
 
@@ -89,7 +91,9 @@ def suspend(name: str, cluster: Cluster) -> None:
     machine, process = _find(cluster, name)
     # nothing can take the place of the database, so its outage can only be reported
     interrupts = ("db",) if name == "db" else ()
-    with cluster.fault(f"suspend-{name}", machine, disturbs=PROCESSES[name].serves, interrupts=interrupts):
+    with cluster.fault(
+        f"suspend-{name}", machine, disturbs=PROCESSES[name].serves, failover_s=_HUNG_S, interrupts=interrupts
+    ):
         with _suspended([process]):
             pause(LONG_S if interrupts else BRIEF_S)
 

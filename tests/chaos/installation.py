@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fcntl
-import os
 import shutil
 import sys
 from contextlib import suppress
@@ -12,6 +11,7 @@ from typing import NamedTuple
 
 from tests import ROOT
 from tests.chaos.programs import Failure, run
+from tests.chaos.sandbox import PATH
 
 _PRINT_PATHS = "import sys; print(sys.prefix, sys.base_prefix, *sys.path, sep='\\n')"
 
@@ -26,26 +26,23 @@ def find(name: str, cache: Path) -> Installation:
     """`name`: the path of an installed `encamp` command, or a revision of this repository. Raises: Failure."""
     command = Path(name).resolve() if Path(name).is_file() else _install(name, cache)
     python = command.with_name("python3")
-    if not python.exists() or not os.access(command, os.X_OK):
+    is_own_environment = python.exists() and python.parent not in map(Path, PATH.split(":"))
+    if command.name != "encamp" or not is_own_environment:
         raise Failure(f"{command} is not the `encamp` command of a virtual environment or of the installer")
     directories: list[Path] = []
     for path in sorted(map(Path, run(python, "-I", "-c", _PRINT_PATHS).splitlines())):
         if path.is_dir() and not any(map(path.is_relative_to, ["/usr", *directories])):
             directories.append(path)
-    # the machines cannot cache bytecode there, so each of their processes would compile all that it imports
-    with suppress(Failure):
-        packages = [directory / name for directory in directories for name in ("daemon", "plugins", "gossip")]
-        run(
-            python,
-            "-m",
-            "compileall",
-            "-q",
-            "-j0",
-            command.parents[1],
-            *filter(Path.is_dir, packages),
-            timeout_s=600,
-        )
+    _compile(python, directories)
     return Installation(command, directories)
+
+
+def _compile(python: Path, directories: list[Path]) -> None:
+    """The machines cannot cache bytecode there, so each of their processes would compile all that it imports."""
+    sources = [directory / name for directory in directories for name in ("daemon", "plugins", "gossip")]
+    trees = [python.parents[1] / "lib", *filter(Path.is_dir, sources)]
+    with suppress(Failure):  # some packages have files for other versions of Python
+        run(python, "-m", "compileall", "-q", "-j0", *trees, timeout_s=600)
 
 
 def _install(revision: str, cache: Path) -> Path:

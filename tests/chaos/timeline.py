@@ -11,6 +11,8 @@ from tests.support.known_failures import Violation
 
 #: the jobs that have a client.
 JOBS = ("shop", "db", "notes", "worker", "report")
+#: to notice a lost machine or a crash, wait for the restart delay, and start a task.
+FAILOVER_S = 45
 
 
 @dataclass
@@ -25,6 +27,7 @@ class Step:
     interrupts: tuple[str, ...] = ()
     #: jobs that may fail until encamp has noticed the fault and worked around it.
     disturbs: tuple[str, ...] = ()
+    failover_s: float = FAILOVER_S
     #: jobs about which an operation rightly causes an alert.
     alerts: tuple[str, ...] = ()
 
