@@ -193,10 +193,8 @@ class Tui(ObjectActions):
         self._received_at = time.monotonic()
         self.frame = frame
         self.read_only = self._read_only_flag or frame.read_only
-        page = self.page
-        # a page that is being closed has lost its widgets
-        if page is not None and page.is_mounted and page.query(".body > *"):
-            page.on_frame(frame)
+        if self.page is not None:
+            self.page.on_frame(frame)
 
     def _lose(self, why: str) -> None:
         self.lost = why
@@ -204,7 +202,7 @@ class Tui(ObjectActions):
 
     def _tick(self) -> None:
         page = self.page
-        if page is not None and page.is_mounted and (self.lost or self.is_paused or self.frame is None):
+        if page is not None and (self.lost or self.is_paused or self.frame is None):
             page.draw()
 
     def _note_trends(self) -> None:
@@ -234,9 +232,9 @@ class Tui(ObjectActions):
 
     async def _measure(self, *, again: bool) -> None:
         page = self.page
-        if page is None or self.lost or self.is_paused or not page.query(".body > *"):
+        if page is None or self.lost or self.is_paused:
             return
-        if await self.meter.measure(page.measured, again=again) and page.query(".body > *"):
+        if await self.meter.measure(page.measured, again=again) and page.is_open:
             page.show_usage()
 
     # ---- what pages ask for ----

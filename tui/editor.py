@@ -84,18 +84,20 @@ class EditorPage(Page):
         self._base: Job | None = None
         #: the text that was run last, until the version that it made is the base.
         self._submitted = ""
+        self._area = JobText.code_editor("", language=None, theme="css", show_line_numbers=True)
+        self._result = Lines()
+        self._result.wraps = True
+        self._result.border_title = "Result of check, plan or run"
 
     def body(self) -> Widget:
         """Both parts."""
-        said = Lines()
-        said.wraps, said.border_title = True, "Result of check, plan or run"
-        return Vertical(JobText.code_editor("", language=None, theme="css", show_line_numbers=True), said)
+        return Vertical(self._area, self._result)
 
     def begin(self) -> None:
         """Read the job's source once."""
         self.subscribe(NO_ROWS)
         self.draw()
-        self.query_one(TextArea).focus()
+        self._area.focus()
         if not self._written:
             # once: what was typed stays
             self.run_worker(self._open(), group="source", exclusive=True)
@@ -121,7 +123,7 @@ class EditorPage(Page):
             self._compared.set()
 
     async def _read_source(self) -> None:
-        job, namespace, said = self.subject["job"], self.subject.get("namespace", ""), self.query_one(Lines)
+        job, namespace, said = self.subject["job"], self.subject.get("namespace", ""), self._result
         try:
             # before the text: a change in between must count as a conflict
             self._base = await self._job()
@@ -138,7 +140,7 @@ class EditorPage(Page):
         except EncampError as error:
             said.show(str(error))
             return
-        self.query_one(TextArea).text = self._written = f"{text.rstrip()}\n"
+        self._area.text = self._written = f"{text.rstrip()}\n"
         if self._begins_outside:
             self.action_outside()
         if not self._is_as_written:
@@ -146,7 +148,7 @@ class EditorPage(Page):
 
     def action_outside(self) -> None:
         """Edit the text in the user's own editor, and show the plan if it has changed."""
-        area = self.query_one(TextArea)
+        area = self._area
         editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
         try:
             with tempfile.TemporaryDirectory(prefix="encamp-") as directory:
@@ -178,7 +180,7 @@ class EditorPage(Page):
 
     def action_order(self, command: str) -> None:
         """Check, plan or run what is written at this moment."""
-        text = self.query_one(TextArea).text
+        text = self._area.text
         if text:
             work = self._run_if_sure(text) if command == "run" else self._order(text, command)
             self.run_worker(work, group="order", exclusive=True)
@@ -189,7 +191,7 @@ class EditorPage(Page):
             current = await self._job()
             conflict = await self._conflict(current)
         except EncampError as error:
-            self.query_one(Lines).show(f"The job was not run: {error}")
+            self._result.show(f"The job was not run: {error}")
             return
         if warning := conflict or ("" if self._is_as_written else _DIFFERS):
             question = f"{warning} Run job {self.subject['job']} as it is written here?"
@@ -217,7 +219,7 @@ class EditorPage(Page):
         )
 
     async def _order(self, text: str, command: str, *options: str) -> None:
-        said = self.query_one(Lines)
+        said = self._result
         said.add_class("result")
         # a plan is read from its beginning, a deployment is followed
         said.follows = command == "run"
@@ -238,14 +240,14 @@ class EditorPage(Page):
 
     def action_select_all(self) -> None:
         """Select the whole text."""
-        self.query_one(TextArea).select_all()
+        self._area.select_all()
 
     def action_leave(self) -> None:
         """Go back; ask first if something would be lost."""
         self.run_worker(self._leave(), group="leave", exclusive=True)
 
     async def _leave(self) -> None:
-        text = self.query_one(TextArea).text
+        text = self._area.text
         is_kept = text == self._written
         if not is_kept:
             with suppress(EncampError):

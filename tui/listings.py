@@ -75,8 +75,7 @@ class ListingPage(OwnRowsPage):
             rows, empty = await self._read(self.app), f"there are no {self._plural}"
         except EncampError as error:
             rows, empty, self._index = list(self._rows) if self.app.lost else [], str(error), -1
-        if self.query(".body > *"):
-            self.have(rows, f"{len(rows):,}" if rows else "", empty)
+        self.have(rows, f"{len(rows):,}" if rows else "", empty)
 
     def open_row(self, grid: Grid) -> None:
         """Open the object. A token shows only its cells, because the command would print its secret."""

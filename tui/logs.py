@@ -199,5 +199,5 @@ class LogsPage(Page):
         else:
             self.app.toast("this is the first attempt")
             return
-        if self.query(Log):
+        if self.is_open:
             self._read_again()

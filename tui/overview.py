@@ -54,7 +54,7 @@ class OverviewPage(Page):
         yield Panel(self._busiest, "busiest")
         with Container(id="lower"):
             with Container(id="main", classes="panel"), self._body:
-                yield self.body()
+                yield self.content
             yield Panel(self._lately, "lately")
 
     def titles(self, pages: Sequence[PageView]) -> list[str]:

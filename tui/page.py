@@ -57,10 +57,12 @@ class Page(PageView):
     async def _switch_tab(self, step: int) -> None:
         if len(self.panes) > 1:
             self.active = (self.active + step) % len(self.panes)
-            body = self._body
-            await body.remove_children()
-            await body.mount(self.body())
+            # timers and frames arrive during each await, and must find the content and the spec of the new tab
             self._note, self._serial, self.spec = "", -1, ViewSpec()
+            self.content = self.body()
+            removal = self._body.remove_children()
+            await self._body.mount(self.content)
+            await removal
             self.content.focus()
             self.begin()
 

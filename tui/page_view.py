@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -80,7 +81,7 @@ class PageView(Screen[None]):
             if len(self.panes) > 1:
                 yield Static(id="tabs")
             with self._body:
-                yield self.body()
+                yield self.content
         yield Details()
 
     def body(self) -> Widget:
@@ -118,10 +119,15 @@ class PageView(Screen[None]):
         """The rows that a pane with a text needs."""
         return NO_ROWS
 
-    @property
+    @cached_property
     def content(self) -> Widget:
-        """The widget that shows the data."""
-        return self._body.children[0]
+        """The widget that shows the data. It also exists before it is mounted and after it is removed."""
+        return self.body()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the widgets of the frame are mounted. Textual removes them before it cancels a page's workers."""
+        return self.is_mounted and self.is_running
 
     @property
     def grid(self) -> Grid | None:
@@ -186,6 +192,8 @@ class PageView(Screen[None]):
 
     def draw(self) -> None:
         """Write the frame again."""
+        if not self.is_open:
+            return
         app, found = self.app, self.content
         if getattr(found, "is_old", None) is (not app.lost):
             found.is_old = bool(app.lost)  # type: ignore[attr-defined]
@@ -305,8 +313,8 @@ class PageView(Screen[None]):
         from tui import changes
 
         def done() -> None:
-            if self.is_attached and self.query(Grid):
-                self.query_one(Grid).action_unmark()
+            if self.grid is not None:
+                self.grid.action_unmark()
 
         if id_ in WITH_INPUT:
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
@@ -343,7 +351,7 @@ class Prompt(Input):
         """Hide it, and give the keys back to the page."""
         self.kind = ""
         self.remove_class("open")
-        self.screen.query_one(".body").children[0].focus()
+        self.query_ancestor(PageView).content.focus()
 
     def on_key(self, event: Key) -> None:
         """Escape closes it; the tab key takes what is suggested."""

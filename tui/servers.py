@@ -69,11 +69,9 @@ class ServersPage(OwnRowsPage):
         has_leader = self.app.frame is None or bool(self.app.frame.leader)
         try:
             self._known = await self.app.runner.ask(SERVER_MEMBERS, wan=True, allow_stale=not has_leader)
-            # a page that is being closed loses its widgets before its workers are cancelled
-            if self.query(".body > *"):
-                self._show()
+            self._show()
         except EncampError as error:
-            if self._known is None and self.query(".body > *"):
+            if self._known is None:
                 self.have((), "", str(error))
         finally:
             self._is_reading = False

@@ -225,7 +225,7 @@ class TopologyPage(Page):
         self._choose_form()
 
     def _choose_form(self) -> None:
-        if self.query(Topology):
+        if self.is_open:
             has_room = blocks.layout_of(len(self._cards.nodes), *self.content.size) is not None
             is_other, self._has_cards = has_room != self._has_cards, has_room
             self._cards.display, self._map.display = has_room, not has_room

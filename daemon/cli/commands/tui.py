@@ -42,4 +42,7 @@ def tui(context: click.Context, read_only: bool) -> None:
     finally:
         gc.freeze()
         gc.enable()
-    Tui(settings, read_only=read_only).run()
+    app = Tui(settings, read_only=read_only)
+    app.run()
+    # Textual prints the traceback of a crash and returns normally
+    context.exit(app.return_code or 0)

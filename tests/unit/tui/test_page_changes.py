@@ -1,0 +1,86 @@
+"""Timers, workers and the view stream may reach a page at any moment, also while its widgets are replaced."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+
+import pytest
+
+from contrib.pictures.stage import StageRunner
+from daemon.cli.main import main
+from tests.support.tuikit import seen, stage
+from tui.app import Tui
+
+
+async def at_every_step(work, interrupt):
+    """Call `interrupt` in each iteration of the event loop until the work is done."""
+    task = asyncio.ensure_future(work)
+    while not task.done():
+        interrupt()
+        await asyncio.sleep(0)
+    await task
+
+
+async def test_the_connection_is_lost_while_the_tab_changes():
+    async with stage(first="jobs") as hands:
+        app = hands.app
+        await hands.press("enter")
+        for _ in range(2):
+            await at_every_step(app.page.action_next_tab(), lambda: app._lose("the agent is away"))
+        await hands.settle()
+        assert "billing.group[0]" in seen(app)
+
+
+@pytest.mark.parametrize("first", ["overview", "jobs", "topology", "events"])
+async def test_data_arrives_while_a_page_closes_and_the_next_one_opens(first):
+    async with stage(first=first) as hands:
+        app, closing = hands.app, hands.app.page
+
+        def interrupt():
+            closing.on_frame(app.frame)
+            if first == "events":
+                closing.have(closing._rows, "the same events")
+            app.action_details()
+
+        app.action_page("nodes")
+        await at_every_step(closing.task, interrupt)
+        await hands.settle()
+        assert "compute-0000" in seen(app)
+
+
+@pytest.mark.parametrize(("first", "key"), [("allocs", "F"), ("jobs", "e"), ("jobs", "8"), ("jobs", "v")])
+async def test_an_answer_arrives_after_a_page_has_lost_its_widgets(first, key, monkeypatch):
+    """Textual removes the widgets of a page before it cancels the page's workers."""
+    answered = asyncio.Event()
+
+    def delayed(method):
+        async def call(*arguments, **options):
+            await answered.wait()
+            return await method(*arguments, **options)
+
+        return call
+
+    async with stage(first=first) as hands:
+        for name in ("ask", "read"):
+            monkeypatch.setattr(StageRunner, name, delayed(getattr(StageRunner, name)))
+        await hands._pilot.press(key)
+        page = hands.app.page
+        [worker] = [each for each in hands.app.workers if each.node is page]
+        body = page.query_one(".body")
+        hands.app.action_page("nodes")
+        await body.task
+        answered.set()
+        await worker.wait()
+        await hands.settle()
+        assert "compute-0000" in seen(hands.app)
+
+
+@pytest.mark.parametrize(("on_mount", "code"), [(lambda app: app.exit(), 0), (lambda app: 1 / 0, 1)])
+def test_the_exit_code_says_whether_the_ui_crashed(on_mount, code, monkeypatch, capsys):
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    monkeypatch.setattr("gc.freeze", lambda: None)
+    monkeypatch.setattr(Tui, "on_mount", on_mount)
+    monkeypatch.setattr(Tui, "run", lambda app: asyncio.run(app.run_async(headless=True)))
+    assert main(["tui"]) == code
