@@ -23,6 +23,8 @@ help:  ## what can be made
 $(BIN)/python:
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "encamp needs Python 3.11 or newer; this is " + sys.version.split()[0] + ": make PYTHON=/path/to/python3.11 ...")'
 	@$(PYTHON) -m venv $(VENV)
+	@# the pip that comes with Python 3.11 takes more than twice as long to choose the packages
+	@$(INSTALL) 'pip>=25.1'
 
 $(VENV)/.base: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp into $(VENV) ..."
