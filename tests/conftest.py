@@ -43,8 +43,10 @@ settings.register_profile("same", derandomize=True, deadline=None)
 settings.register_profile("new", derandomize=False, deadline=None)
 settings.load_profile("same")
 
-# as in the agent: by default, Python would spend much of a test's time in search of garbage
-gc.set_threshold(10_000, 10, 10)
+# by default, Python would spend much of a test's time in search of garbage
+gc.set_threshold(50_000, 10, 10)
+# NumPy would start a thread for each core, which spins for a while, in every process that a test starts
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -62,6 +64,8 @@ def pytest_collection(session: pytest.Session) -> None:
 
     In a fresh clone all workers would otherwise rewrite the assertions of all modules, in step.
     """
+    # the collection creates many objects and little garbage
+    gc.disable()
     worker = getattr(session.config, "workerinput", None)
     if worker is None:
         return
@@ -93,3 +97,4 @@ def pytest_collection_finish() -> None:
     """Thousands of tests and their modules stay to the end: no search for garbage needs to go through them."""
     gc.collect()
     gc.freeze()
+    gc.enable()

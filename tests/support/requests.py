@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any
 
 from msgspec import inspect
 
 from daemon.api.operation import Operation
 
+_type_info = cache(inspect.type_info)
+
 
 def least_request(operation: Operation[Any, Any], text: str, **fields: Any) -> Any:
     """A request with its required fields only; each of its strings is `text`."""
-    return _least(inspect.type_info(operation.request), text, fields)
+    return _least(_type_info(operation.request), text, fields)
 
 
 def least_answer(operation: Operation[Any, Any]) -> Any:
     """The same for its answer."""
-    return _least(inspect.type_info(operation.response), "", {})
+    return _least(_type_info(operation.response), "", {})
 
 
 def _least(kind: inspect.Type, text: str, given: dict[str, Any]) -> Any:

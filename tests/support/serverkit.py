@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Callable
+from functools import cache
 from typing import Any, TypeVar
 
 import msgspec
@@ -24,6 +26,7 @@ from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
+from daemon.server.variables.tokens import new_signing_key
 from tests.support.local_workers import LocalWorkers
 from tests.support.virtual_time import is_virtual, monotonic, time_ns
 
@@ -31,10 +34,23 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 
+@cache
+def _signing_key(number: int) -> tuple[bytes, str]:
+    return new_signing_key()
+
+
+_key_numbers = itertools.cycle(range(8))
+
+
+def next_signing_key() -> tuple[bytes, str]:
+    """Generating an RSA key takes longer than most tests, so a few keys are used in turn."""
+    return _signing_key(next(_key_numbers))
+
+
 def server_ports(**ports: Any) -> ServerPorts:
     """Ports with the clock of the running loop and workers in this process, unless others are given."""
     clock = Clock(time_ns, monotonic) if is_virtual() else Clock()
-    return ServerPorts(**{"clock": clock, "workers": LocalWorkers, **ports})
+    return ServerPorts(**{"clock": clock, "workers": LocalWorkers, "signing_key": next_signing_key, **ports})
 
 
 class Kit:

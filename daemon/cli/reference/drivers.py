@@ -6,6 +6,7 @@ import inspect
 import json
 import re
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -61,11 +62,19 @@ def sections() -> Iterator[Section]:
             yield Section(f"{name}: agent", doc, _entries(agent), (f"agent.plugin.{name}",))
 
 
+@cache
+def _comments(struct: type) -> dict[str, str]:
+    """The comment of each field. Cached, because `getsource` parses the whole module."""
+    return {
+        field: " ".join(line.removeprefix("    #: ") for line in comment.splitlines())
+        for comment, field in _COMMENTED.findall(inspect.getsource(struct))
+    }
+
+
 def _entries(struct: type, prefix: str = "") -> list[Entry]:
     docs: dict[str, str] = {}
     for owner in (_SAME_AS.get(struct, struct), *reversed(struct.__mro__[:-3])):
-        for comment, field in _COMMENTED.findall(inspect.getsource(owner)):
-            docs[field] = " ".join(line.removeprefix("    #: ") for line in comment.splitlines())
+        docs |= _comments(owner)
     info = types.type_info(struct)
     assert isinstance(info, types.StructType)
     entries, seen = [], set()

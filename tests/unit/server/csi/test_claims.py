@@ -34,8 +34,9 @@ STATIC = {"host_volumes": {"data": HostVolume(name="data", path="/srv")}}
 
 
 @pytest.fixture
-async def kit():
-    kit = await Kit(replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=3600.0))).start()
+async def kit(request):
+    grace_s = getattr(request, "param", 3600.0)
+    kit = await Kit(replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=grace_s))).start()
     yield kit
     await kit.close()
 
@@ -333,6 +334,7 @@ async def test_an_existing_volume_needs_a_controller_only_if_a_job_has_one(kit):
 
 
 @pytest.mark.parametrize("attachable", [False, True])
+@pytest.mark.parametrize("kit", [60.0], indirect=True)
 async def test_a_writer_continues_when_its_node_returns_unless_it_was_detached(kit, attachable):
     node = await plugin_node(kit, **CONTROLLER)
     await ready_volume(kit, attachable=attachable)
@@ -341,7 +343,7 @@ async def test_a_writer_continues_when_its_node_returns_unless_it_was_detached(k
     if attachable:
         await answer(kit, "attach")
     await kit.report(node, alloc, ClientStatus.RUNNING)
-    await asyncio.sleep(3700)
+    await asyncio.sleep(160)
     assert not kit.live("db")
     await kit.beat(node)
     assert kit.server.context.state.alloc(alloc.id).terminal == attachable

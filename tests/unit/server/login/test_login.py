@@ -1,7 +1,6 @@
 """Logins with JWT and OIDC methods, by callers without a token."""
 
 import asyncio
-from functools import cache
 
 import jwt
 import pytest
@@ -14,19 +13,16 @@ from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.server.endpoints.login import AT_ONCE
 from daemon.server.login import oidc, providers
-from daemon.server.variables.tokens import new_signing_key
 from tests.support.aclkit import WITH_ACLS, ask, put_policy
 from tests.support.clusterkit import Gossip, Network, until
 from tests.support.loginkit import ISSUER, OIDC, REDIRECT, Provider, put_method, put_rule
 from tests.support.serverkit import Kit
 from tests.support.virtual_time import time_ns
 
-one_signing_key = cache(new_signing_key)
-
 
 @pytest.fixture
 async def kit():
-    kit = await Kit(WITH_ACLS, signing_key=one_signing_key).start()
+    kit = await Kit(WITH_ACLS).start()
     yield kit
     await kit.close()
 
