@@ -108,5 +108,6 @@ class Keyboard:
 async def _flushed(pump: MessagePump) -> None:
     """Wait until a widget has handled the messages that it has now, or has been removed."""
     reached: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    if pump._task is not None and pump.call_later(reached.set_result, None):
+    # Textual inspects the signature of each callback, which is slow for a built-in method
+    if pump._task is not None and pump.call_later(lambda: reached.set_result(None)):
         await asyncio.wait([reached, pump._task], return_when=asyncio.FIRST_COMPLETED)

@@ -77,12 +77,22 @@ class Hands:
         return [re.sub(r"^(╭─|│) |[ ─]*[╮│]$", "", line) for line in lines if not line.startswith("╰")]
 
 
+async def _wait_for_idle(min_sleep=0):
+    """Textual's own function sleeps until the process uses little CPU, so virtual time would depend on the machine."""
+    # sleep: virtual time, long enough for two frames
+    await asyncio.sleep(0.04)
+
+
 @asynccontextmanager
 async def stage(size=(80, 24), **settings):
     """The UI on its stage, at work."""
     app = StageTui(**settings)
-    # Textual's timers sleep on the loop, so they must read its clock too
-    with mock.patch("textual._time.get_time", asyncio.get_running_loop().time):
+    with (
+        # Textual's timers sleep on the loop, so they must read its clock too
+        mock.patch("textual._time.get_time", asyncio.get_running_loop().time),
+        mock.patch("textual.app.wait_for_idle", _wait_for_idle),
+        mock.patch("textual.pilot.wait_for_idle", _wait_for_idle),
+    ):
         async with app.run_test(size=size, notifications=True) as pilot:
             hands = Hands(app, pilot)
             await hands.settle()

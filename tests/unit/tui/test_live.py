@@ -46,6 +46,9 @@ class Live:
     async def press(self, *keys):
         for key in keys:
             await self._pilot.press(key)
+            # the pilot takes a process that gets no CPU for one that has handled the key
+            while self.app.keyboard._is_delivering:
+                await asyncio.sleep(0.01)
 
     async def shows(self, *words, limit_s=20.0):
         until = time.monotonic() + limit_s
@@ -87,7 +90,9 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
         await live.shows("Nodes", "1 ready")
         await kit.run_and_settle(make_job("web", count=2))
         await live.shows("web", "0/2")
-        await live.press("2", "enter")
+        await live.press("2")
+        await live.shows("web", "0/2")
+        await live.press("enter")
         await live.shows("Submit Date", "Summary")
         await live.press("tab")
         await live.shows('Job "web"')
