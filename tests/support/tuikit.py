@@ -7,6 +7,8 @@ import re
 from contextlib import asynccontextmanager, suppress
 from unittest import mock
 
+from textual.events import Key
+from textual.keys import _character_to_key
 from textual.worker import WorkerCancelled
 
 from contrib.pictures.stage import StageTui
@@ -43,16 +45,8 @@ class Hands:
         await self.press(answer)
 
     async def type(self, text):
-        names = {
-            " ": "space",
-            "-": "minus",
-            "/": "slash",
-            ":": "colon",
-            ".": "full_stop",
-            "[": "left_square_bracket",
-        }
         for character in text:
-            await self._pilot.press(names.get(character, character))
+            self.app.post_message(Key(_character_to_key(character), character))
         await self.settle()
 
     async def resize(self, columns, lines):

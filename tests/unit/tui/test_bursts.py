@@ -31,8 +31,8 @@ def stops(hands):
 @pytest.mark.parametrize(("word", "stopped"), [("yes", ["billing"]), ("Y", ["billing"]), ("no", [])])
 async def test_a_word_and_enter_are_one_answer(word, stopped, together, monkeypatch):
     monkeypatch.setattr(keyboard, "ANSWER_GAP_S", 3600)
-    async with stage() as hands:
-        await hands.press("2", "K")
+    async with stage(first="jobs") as hands:
+        await hands.press("K")
         await (burst(hands, *word, "enter") if together else hands.press(*word, "enter"))
         assert stops(hands) == stopped and hands.app.screen.heading == "Jobs"
         await hands.press("enter")
@@ -40,8 +40,7 @@ async def test_a_word_and_enter_are_one_answer(word, stopped, together, monkeypa
 
 
 async def test_nothing_that_comes_with_an_answer_reaches_the_page():
-    async with stage() as hands:
-        await hands.press("2")
+    async with stage(first="jobs") as hands:
         await burst(hands, *"KnopeKy")
         assert not stops(hands) and hands.app.screen.heading == "Jobs"
 
@@ -58,22 +57,20 @@ async def test_nothing_that_comes_with_an_answer_reaches_the_page():
     ],
 )
 async def test_menus_prompts_and_pages_get_their_own_keys(keys, heading):
-    async with stage() as hands:
-        await hands.press("2")
+    async with stage(first="jobs") as hands:
         await burst(hands, *keys)
         assert hands.app.screen.heading == heading
 
 
 async def test_an_action_is_for_the_row_that_was_selected_at_its_key():
-    async with stage() as hands:
-        await hands.press("2")
+    async with stage(first="jobs") as hands:
         await burst(hands, *"jjKy")
         assert stops(hands) == ["images"]
 
 
 async def test_a_double_click_chooses_once():
-    async with stage() as hands:
-        await hands.press("2", "m")
+    async with stage(first="jobs") as hands:
+        await hands.press("m")
         assert isinstance(hands.app.screen, Menu)
         options = hands.app.screen.query_one(OptionList)
         options.action_select()
@@ -87,8 +84,8 @@ async def test_the_editor_keeps_the_order_of_keys_and_plans_the_text_as_it_was_a
         with open(words[-1]) as file:
             yield [f"planned: {file.readline().strip()}!"]
 
-    async with stage() as hands:
-        await hands.press("2", "e", "end")
+    async with stage(first="jobs") as hands:
+        await hands.press("e", "end")
         monkeypatch.setattr(StageRunner, "follow", follow)
         await burst(hands, "backspace", "backspace", *"ABC", "left", "x", "f3", "y")
         assert hands.app.screen.query_one(TextArea).text.startswith('job "billing"ABxyC\n')
@@ -96,8 +93,8 @@ async def test_the_editor_keeps_the_order_of_keys_and_plans_the_text_as_it_was_a
 
 
 async def test_the_answer_to_a_question_of_the_editor_is_not_written_into_the_text():
-    async with stage() as hands:
-        await hands.press("2", "e", "x")
+    async with stage(first="jobs") as hands:
+        await hands.press("e", "x")
         before = hands.app.screen.query_one(TextArea).text
         await hands.ask("escape")
         assert isinstance(hands.app.screen, Confirm)

@@ -57,8 +57,8 @@ def test_the_registry_is_sound():
 
 
 async def test_the_cursor_follows_its_row():
-    async with stage() as hands:
-        await hands.press("2", "j", "j")
+    async with stage(first="jobs") as hands:
+        await hands.press("j", "j")
         grid = hands.app.page.grid
         assert grid.key == "images"
         jobs = hands.app.tables["jobs"]
@@ -73,8 +73,8 @@ async def test_the_cursor_follows_its_row():
 
 
 async def test_a_long_table_is_loaded_where_one_looks():
-    async with stage(nodes=5000) as hands:
-        await hands.press("4", "G")
+    async with stage(nodes=5000, first="nodes") as hands:
+        await hands.press("G")
         assert "compute-4999" in hands.lines[-2] or "4999" in hands.lines[-2]
         await hands.press("pageup")
         assert hands.app.page.grid.selected is not None
@@ -82,8 +82,8 @@ async def test_a_long_table_is_loaded_where_one_looks():
 
 
 async def test_searching_and_sorting():
-    async with stage() as hands:
-        await hands.press("2", "slash")
+    async with stage(first="jobs") as hands:
+        await hands.press("slash")
         await hands.type("ch")
         assert "checkout" in hands.lines[3] and "2 of 8" not in hands.lines[1]
         await hands.press("enter", "exclamation_mark")
@@ -97,8 +97,8 @@ async def test_searching_and_sorting():
 
 
 async def test_a_dangerous_action_asks_first():
-    async with stage() as hands:
-        await hands.press("2", "j", "K")
+    async with stage(first="jobs") as hands:
+        await hands.press("j", "K")
         assert any("Stop job checkout?" in line for line in hands.lines)
         await hands.press("enter")
         assert not hands.app.runner.ran
@@ -109,8 +109,8 @@ async def test_a_dangerous_action_asks_first():
 
 
 async def test_read_only_hides_what_changes():
-    async with stage(read_only=True) as hands:
-        await hands.press("2", "K")
+    async with stage(read_only=True, first="jobs") as hands:
+        await hands.press("K")
         assert not hands.app.runner.ran and "Stop job" not in "\n".join(hands.lines)
         assert "edit" not in hands.lines[-1] and "read only" in hands.lines[0]
         await hands.press("m")
@@ -151,8 +151,7 @@ async def test_typed_pages_and_commands():
 
 
 async def test_old_data_stays_while_the_connection_is_lost():
-    async with stage() as hands:
-        await hands.press("2")
+    async with stage(first="jobs") as hands:
         hands.app.stream.is_lost = True
         hands.app.on_lost("no agent responds at 10.0.0.1:4647")
         await hands.settle()
@@ -215,8 +214,8 @@ async def test_the_users_own_keys(tmp_path, monkeypatch):
 
 async def test_pausing_saving_and_leaving(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    async with stage() as hands:
-        await hands.press("2", "z")
+    async with stage(first="jobs") as hands:
+        await hands.press("z")
         assert "paused" in hands.lines[0]
         hands.app.tables["jobs"].clear()
         hands.app.stream.send()
@@ -234,8 +233,8 @@ def test_actions_are_found_by_their_id():
 
 
 async def test_an_action_on_several_marked_rows():
-    async with stage() as hands:
-        await hands.press("2", "space", "j", "space", "K")
+    async with stage(first="jobs") as hands:
+        await hands.press("space", "j", "space", "K")
         assert "For each of these 2: stop the job?" in seen(hands.app) and "billing, images" in seen(
             hands.app
         )
@@ -247,8 +246,8 @@ async def test_an_action_on_several_marked_rows():
 
 
 async def test_one_output_or_both_and_the_load_of_nodes():
-    async with stage() as hands:
-        await hands.press("3", "l")
+    async with stage(first="allocs") as hands:
+        await hands.press("l")
         for kind in ("-stdout", "-stderr", "-f"):
             await hands.press("o")
             assert hands.app.runner.ran[-1][2] == kind
@@ -268,16 +267,16 @@ async def test_a_shell_gets_the_terminal(monkeypatch):
     monkeypatch.setattr(
         StageRunner, "command", lambda self, words, namespace: ["encamp", *words], raising=False
     )
-    async with stage() as hands:
-        await hands.press("3", "s")
+    async with stage(first="allocs") as hands:
+        await hands.press("s")
         alloc = hands.app.page.target["alloc"]
         assert ran == [["encamp", "alloc", "exec", "-task", "server", alloc, "/bin/sh"]]
         assert "exited with code 3" in seen(hands.app)
 
 
 async def test_what_is_pasted_right_after_select_all_replaces_the_text():
-    async with stage() as hands:
-        await hands.press("2", "e")
+    async with stage(first="jobs") as hands:
+        await hands.press("e")
         area = hands.app.screen.query_one(TextArea)
         assert area.text
         # as a terminal sends them when the program is slower than the hand
@@ -292,8 +291,7 @@ async def test_footer_menu_and_help_name_the_users_own_keys(tmp_path, monkeypatc
     (tmp_path / "encamp").mkdir()
     # as an editor of Windows saves it
     (tmp_path / "encamp" / "keys.toml").write_text('logs = "L"\r\npurge_job = "W"\r\n', encoding="utf-16")
-    async with stage((80, 40)) as hands:
-        await hands.press("2")
+    async with stage((80, 40), first="jobs") as hands:
         assert "L logs" in hands.lines[-1]
         await hands.press("W")
         assert "delete it with its history" in seen(hands.app)
@@ -346,8 +344,8 @@ async def test_the_search_stays_while_one_looks_at_a_row():
 
 
 async def test_events_are_searched_and_lead_to_their_objects():
-    async with stage() as hands:
-        await hands.press("9", "slash")
+    async with stage(first="events") as hands:
+        await hands.press("slash")
         await hands.type("down")
         await hands.press("enter")
         assert "compute-0013" in hands.lines[3] and "checkout" not in seen(hands.app)
@@ -357,33 +355,32 @@ async def test_events_are_searched_and_lead_to_their_objects():
 
 
 async def test_events_that_come_again_after_a_new_connection_are_shown_once():
-    async with stage() as hands:
-        await hands.press("9")
+    async with stage(first="events") as hands:
         hands.app.listen(hands.app.page.listen)
         hands.app.page._show()
         assert hands.app.page.grid.count == 4
 
 
 async def test_files_and_servers_are_sorted():
-    async with stage() as hands:
-        await hands.press("3", "F", "greater_than_sign", "greater_than_sign", "R")
+    async with stage(first="allocs") as hands:
+        await hands.press("F", "greater_than_sign", "greater_than_sign", "R")
         assert "Size▼" in hands.lines[2] and hands.lines[3].startswith("core.dump")
         await hands.press("8", "R")
         assert hands.lines[4].startswith("server-3")
 
 
 async def test_logs_ask_which_task_when_there_are_several():
-    async with stage() as hands:
+    async with stage(first="allocs") as hands:
         hands.app.runner.tasks = ["proxy", "server"]
-        await hands.press("3", "l")
+        await hands.press("l")
         assert "Which task?" in seen(hands.app)
         await hands.press("j", "enter")
         assert hands.app.runner.ran[-1][-3:-1] == ("-task", "server")
 
 
 async def test_the_map_has_a_cursor_that_stays_on_its_node():
-    async with stage(nodes=10_000) as hands:
-        await hands.press("5", "j", "right", "right")
+    async with stage(nodes=10_000, first="topology") as hands:
+        await hands.press("j", "right", "right")
         name = hands.app.page.target["name"]
         assert hands.lines[3].startswith(name) and "worst of" in hands.lines[3]
         hands.app.stream.send()
@@ -395,8 +392,8 @@ async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(mon
     async def fails(words, namespace):
         raise Unavailable("the node does not respond")
 
-    async with stage() as hands:
-        await hands.press("2", "enter")
+    async with stage(first="jobs") as hands:
+        await hands.press("enter")
         hands.app.page.content.refresh_if_stale()
         await hands.settle()
         assert len(hands.app.runner.ran) == 1, "nothing has changed"
@@ -423,25 +420,25 @@ async def test_another_server_and_another_region_are_chosen():
 
 
 async def test_the_editor_runs_a_job_with_the_values_that_it_was_given():
-    async with stage() as hands:
+    async with stage(first="jobs") as hands:
         hands.app.runner.source = JobSource(source="job {}", variables={"image": "web:2"})
-        await hands.press("2", "e", "f4")
+        await hands.press("e", "f4")
         assert hands.app.runner.ran[-1][:4] == ("job", "run", "-check-index=4700", "-var=image=web:2")
 
 
 @pytest.mark.parametrize(("answer", "command"), [("y", "run"), ("n", "plan")])
 async def test_the_editor_asks_before_it_undoes_what_the_text_does_not_say(answer, command):
-    async with stage() as hands:
+    async with stage(first="jobs") as hands:
         hands.app.runner.diff = "Edited"
-        await hands.press("2", "e")
+        await hands.press("e")
         assert "differs from its source" in seen(hands.app)
         await hands.answer("f4", answer)
         assert hands.app.runner.ran[-1][1] == command
 
 
 async def test_the_editor_keeps_a_text_that_the_servers_have_not_taken():
-    async with stage() as hands:
-        await hands.press("2", "e", "x", "f4")
+    async with stage(first="jobs") as hands:
+        await hands.press("e", "x", "f4")
         await hands.answer("escape", "n")
         hands.app.runner.source = JobSource(source=hands.app.screen.query_one(TextArea).text)
         await hands.press("escape")
@@ -459,8 +456,7 @@ async def test_the_light_theme_reaches_all_of_the_screen(keys):
 
 
 async def test_what_is_typed_right_after_the_colon_is_text_and_no_action():
-    async with stage() as hands:
-        await hands.press("2")
+    async with stage(first="jobs") as hands:
         for character in ":nodes K:/":
             name = {":": "colon", " ": "space", "/": "slash"}.get(character, character)
             hands.app.post_message(Key(name, character))

@@ -47,13 +47,18 @@ PAGES = {
     "tasks": ("3", "t"),
     "variable": ("v", "enter", "j", "enter"),
 }
+#: a longer way starts at the page of its first key, which saves drawing the overview.
+FIRST_PAGES = {"2": "jobs", "3": "allocs", "4": "nodes", "6": "evals", "7": "deployments", "8": "servers"}
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 40)], ids=lambda size: f"{size[0]}x{size[1]}")
 @pytest.mark.parametrize("name", PAGES)
 async def test_a_page_looks_as_it_did(name, size):
-    async with stage(size) as hands:
-        await hands.press(*PAGES[name])
+    first, keys = "overview", PAGES[name]
+    if len(keys) > 1 and keys[0] in FIRST_PAGES:
+        first, keys = FIRST_PAGES[keys[0]], keys[1:]
+    async with stage(size, first=first) as hands:
+        await hands.press(*keys)
         found = seen(hands.app)
     path = SCREENS / f"{name}-{size[0]}x{size[1]}.txt"
     if os.environ.get("ENCAMP_REWRITE"):
