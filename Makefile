@@ -54,14 +54,17 @@ demo: $(VENV)/.base  ## install, run a real job on a development agent, show it,
 cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play with; REGIONS=2: twice
 	@$(BIN)/python contrib/cluster/cluster.py -regions $(or $(REGIONS),1)
 
+QUICK := tests/stories tests/sim tests/unit
+# worksteal gives neighbouring tests to one worker, so fewer workers repeat a module's setup
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
-	@$(PYTEST) -m "not long" tests/stories tests/sim tests/unit
+	@$(PYTEST) --dist worksteal --hypothesis-profile sample -m "not long and not thorough" $(QUICK)
 
 # these tests wait even more
 test-system: JOBS = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
-test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
+test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades, planted bugs and banks of seeds; as root it installs system packages
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
+	@$(PYTEST) -n logical -m "not long and (thorough or hypothesis)" $(QUICK)
 
 browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web UI
 	@contrib/dev/prepare-machine chromium

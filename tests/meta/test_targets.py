@@ -1,4 +1,4 @@
-"""Every test is run by exactly one of the targets that CI calls, and by one part of `make long`."""
+"""Every test is run by one of the targets that CI calls, and by one part of `make long`."""
 
 from __future__ import annotations
 
@@ -31,6 +31,10 @@ def parts_of_long(*words):
     return {name: arguments.split() for name, arguments in found}
 
 
+def folders_of(command):
+    return re.findall(r"(?<= )tests/(\w+)(?!\S)", command)
+
+
 def files_below(paths):
     return {
         file for path in paths for file in (ROOT / path, *(ROOT / path).rglob("*")) if file.match("test_*.py")
@@ -44,9 +48,17 @@ def test_every_test_file_is_in_a_folder_with_a_target():
 
 @pytest.mark.parametrize("target", sorted(set(TARGETS.values())))
 def test_a_target_runs_its_folders_and_ci_calls_it(target):
-    named = re.findall(r"(?<= )tests/(\w+)(?=\s)", recipe(target))
+    named = folders_of(next(line for line in recipe(target).splitlines() if "-m pytest" in line))
     assert sorted(named) == sorted(folder for folder in TARGETS if TARGETS[folder] == target)
     assert target in re.findall(r"^ *make (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+
+
+def test_make_test_system_runs_the_rest_of_what_make_test_samples():
+    sampled = recipe("test").splitlines()[-1]
+    rest = recipe("test-system").splitlines()[-1]
+    assert '-m "not long and not thorough"' in sampled
+    assert '-m "not long and (thorough or hypothesis)"' in rest
+    assert folders_of(rest) == folders_of(sampled)
 
 
 def test_every_test_file_is_in_exactly_one_part_of_make_long():

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from daemon.cli import variable_file
 from daemon.model.errors import InvalidInput
 from daemon.model.variable import Variable
+from tests.support.banks import examples
 
 
 def read(tmp_path, text):
@@ -59,7 +60,10 @@ _TEXT = st.lists(
 )
 
 
-@settings(suppress_health_check=[HealthCheck.function_scoped_fixture], max_examples=60)
+@settings(
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
+    max_examples=examples(60),
+)
 @given(st.dictionaries(_TEXT.map("".join).filter(bool), _TEXT.map("".join), max_size=3))
 @example({"for": "Sale 🎉\b\f\0\x7f", "null": "$${a} %%{b} $", "true": "“a”\u00a0\r\n", "if": "${a}"})
 def test_what_is_printed_as_hcl_reads_back(tmp_path, items):

@@ -19,6 +19,7 @@ from daemon.config.nomad_keys import SUPPORT
 from daemon.config.settings import AgentConfig, HostNetworkSettings, HostVolumeSettings, Reserved, Settings
 from daemon.config.tables import AGENT, CLIENT
 from tests import ROOT
+from tests.support.banks import examples
 
 MINIMAL = 'data_dir = "/var/lib/x"\nserver { enabled = true }\n'
 
@@ -503,7 +504,7 @@ def test_a_plugins_check_can_be_left_out(tmp_path: Path) -> None:
     ]
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @given(st.text(max_size=60) | st.binary(max_size=60))
 def test_random_files_never_crash(tmp_path_factory: pytest.TempPathFactory, data: str | bytes) -> None:
     path = tmp_path_factory.mktemp("c") / "c.hcl"

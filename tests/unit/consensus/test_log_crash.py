@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.raft.crashes import crash_run
 
 
-@pytest.mark.parametrize("lives", bank([8], [20]))
+@pytest.mark.parametrize("lives", bank(sample([2], [8]), [20]))
 def test_nothing_acknowledged_is_lost(tmp_path, lives):
     crash_run(tmp_path / "log", seed=20, lives=lives)
 

@@ -10,6 +10,7 @@ from daemon.consensus.logstore import StoreBroken
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.port import Entry, EntryKind, HardState, SnapshotMark
 from daemon.consensus.sqlite_store import SqliteStore
+from tests.support.banks import examples
 
 
 def entries(first, count, term=1, size=10):
@@ -175,7 +176,7 @@ operations = st.lists(
 )
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(steps=operations)
 def test_the_disk_agrees_with_memory(tmp_path_factory, steps):
     """The memory store is the oracle for the other."""

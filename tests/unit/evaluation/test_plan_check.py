@@ -18,6 +18,7 @@ from daemon.model.node import DrainStrategy, Node, NodeQuarantine
 from daemon.model.plan import AllocMark, AllocStop, Plan
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.scheduler.schedule import schedule
+from tests.support.banks import examples
 from tests.support.evalkit import DYNAMIC, STATIC, plan_of
 from tests.support.fleetkit import MiniWorld, make_group, make_job, make_node
 
@@ -232,7 +233,7 @@ def test_in_place_updates_need_only_the_node() -> None:
     assert not check(w, plan).plan.in_place
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     st.lists(st.tuples(st.integers(500, 2000), st.integers(200, 2000)), min_size=1, max_size=4),
     st.lists(

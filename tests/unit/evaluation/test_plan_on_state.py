@@ -22,6 +22,7 @@ from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import PlanApplied
 from daemon.state.state import State
+from tests.support.banks import examples
 from tests.support.fleetkit import NOW, SECOND, make_eval, make_group, make_job, make_node
 
 DYNAMIC = (Network(dynamic_ports=(Port(label="http"),)),)
@@ -166,7 +167,7 @@ STEPS = st.lists(
 )
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(STEPS)
 def test_any_history_keeps_the_invariants(steps: list[tuple[Any, ...]]) -> None:
     cluster = Cluster(4)

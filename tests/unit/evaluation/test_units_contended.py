@@ -17,6 +17,7 @@ from daemon.model.plan import AllocStop, EvalInput, Neighbour, Plan
 from daemon.model.resources import DeviceRequest, Resources, usage_of
 from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.scheduler.schedule import schedule
+from tests.support.banks import examples
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node, make_task
 
 PREEMPT = SchedulerConfig(preemption_config=PreemptionConfig(service_scheduler_enabled=True))
@@ -122,7 +123,7 @@ def test_a_unit_is_free_when_the_last_of_two_holders_has_ended() -> None:
     assert not world.tracker.fleet.units.held
 
 
-@settings(max_examples=60)
+@settings(max_examples=examples(60))
 @given(
     st.lists(
         st.tuples(st.integers(0, 3), st.integers(1, 2), st.integers(0, 2), st.integers(1, 3), st.booleans()),

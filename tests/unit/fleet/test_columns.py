@@ -20,6 +20,7 @@ from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
 from daemon.model.plan import Plan
 from daemon.model.resources import Network, Port
 from daemon.scheduler.schedule import schedule
+from tests.support.banks import examples
 from tests.support.fleetkit import FakeChanges, MiniWorld, make_group, make_job, make_node
 
 PORT = (Network(dynamic_ports=(Port(label="a"),)),)
@@ -156,7 +157,7 @@ STEPS = st.lists(
 )
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(STEPS)
 def test_followers_and_recounts_agree_after_any_history(steps: list[tuple[Any, ...]]) -> None:
     w = MiniWorld([make_node(str(i)) for i in range(3)])

@@ -13,7 +13,7 @@ from gossip.config import LAN, PRESETS
 from gossip.memory.world import World
 from gossip.model import Status
 from tests import ROOT
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.gossip.checkers import Watcher
 from tests.support.gossip.cluster import address_of, all_see, config_of, joined, warm
 from tests.support.gossip.measure import (
@@ -28,25 +28,25 @@ from tests.support.gossip.measure import (
 from tests.support.gossip.schedule import story
 
 
-@pytest.mark.parametrize("block", bank([0], range(1, 4)))
+@pytest.mark.parametrize("block", bank(sample([0], range(1, 5)), range(5, 20)))
 def test_three_members_keep_the_invariants(block: int) -> None:
-    for seed in range(block * 25, block * 25 + 25):
+    for seed in range(block * 5, block * 5 + 5):
         story(seed, 3)
 
 
-@pytest.mark.parametrize("block", bank([0], range(1, 4)))
-def test_ten_members_keep_the_invariants(block: int) -> None:
-    for seed in range(block * 5, block * 5 + 5):
-        story(seed, 10, keys=(b"k" * 32,) if seed % 2 else ())
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 5)), range(5, 20)))
+def test_ten_members_keep_the_invariants(seed: int) -> None:
+    story(seed, 10, keys=(b"k" * 32,) if seed % 2 else ())
 
 
 @pytest.mark.parametrize(("seed", "size"), bank([(0, 30)], [(0, 100), (1, 100)]))
+@pytest.mark.thorough
 def test_many_members_keep_the_invariants(seed: int, size: int) -> None:
     story(seed, size, faults=8)
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.parametrize("size", bank([200], [1000]))
+@pytest.mark.parametrize("size", bank(sample([40], [200]), [1000]))
 def test_many_members_hear_of_news_and_of_a_death(size: int) -> None:
     world = World(1)
     watcher = Watcher(world)
@@ -100,10 +100,12 @@ def test_a_seed_repeats_in_another_process_with_another_hash_seed() -> None:
 
 
 @pytest.mark.parametrize("loss", [0.0, 0.1])
+@pytest.mark.thorough
 def test_five_members_know_of_a_death_within_8_seconds(loss: float) -> None:
     assert percentile(trials(LAN, 5, 100, loss, death), 0.95) < 8.0
 
 
+@pytest.mark.thorough
 def test_a_join_is_visible_everywhere_within_a_second() -> None:
     took = []
     for seed in range(100):
@@ -142,7 +144,7 @@ def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) 
 @pytest.mark.parametrize(
     ("preset", "size", "count"),
     bank(
-        [("lan", 3, 300), ("lan", 5, 200), ("wan", 3, 200)],
+        sample([("wan", 3, 200)], [("lan", 3, 300), ("lan", 5, 200)]),
         [("lan", 10, 120), ("lan", 25, 30), ("wan", 10, 120)],
     ),
 )

@@ -17,6 +17,7 @@ from gossip.memory.world import World
 from gossip.model import EventKind, State, Status
 from gossip.wire import messages as m
 from gossip.wire.codec import encode
+from tests.support.banks import sample
 from tests.support.gossip.checkers import Watcher
 from tests.support.gossip.cluster import (
     address_of,
@@ -83,7 +84,7 @@ def test_news_of_a_higher_incarnation_waits_for_its_facts() -> None:
     assert (record.state, record.meta, record.facts_incarnation) == (State.SUSPECT, b"new", 3)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sample([0], range(1, 10)))
 def test_a_leave_races_with_refutation(seed: int) -> None:
     """Somebody accuses the leaver at every moment of its leave: it must end as left, everywhere."""
     world = World(seed)
@@ -273,7 +274,7 @@ def test_streams_blocked_packets_open() -> None:
     assert join(world, hosts[0], hosts[1]) == "no response in time"
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sample([0], range(1, 10)))
 def test_a_paused_member_buries_nobody(seed: int) -> None:
     world = World(seed)
     watcher = Watcher(world)

@@ -9,6 +9,7 @@ import pytest
 
 from daemon.jobspec.diagnostics import render, to_json
 from daemon.jobspec.parse import parse_job
+from tests.support.banks import sample
 from tests.support.casekit import case_files
 
 SALT = (
@@ -50,8 +51,9 @@ def run(seed: int, count: int) -> None:
         assert len(to_json(result.diagnostics)) == len(result.diagnostics)
 
 
-def test_damaged_files_short() -> None:
-    run(seed=random.randrange(10**6), count=1000)
+@pytest.mark.parametrize(("seed", "count"), sample([(4, 100)], [(None, 1000)]))
+def test_damaged_files_short(seed: int | None, count: int) -> None:
+    run(random.randrange(10**6) if seed is None else seed, count)
 
 
 @pytest.mark.long

@@ -16,6 +16,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.policies import Constraint, EphemeralDisk, LogRotation, ReschedulePolicy
 from daemon.model.resources import Network, Port, Resources
+from tests.support.banks import examples
 
 NAMES = st.text("abcdefgh-_XYZ0123", min_size=1, max_size=8).filter(lambda name: name != "alloc")
 TEXTS = st.text(max_size=12).filter(lambda text: "\0" not in text)
@@ -129,7 +130,7 @@ def jobs(draw: st.DrawFn) -> Job:
     )
 
 
-SPEED = settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+SPEED = settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
 @SPEED

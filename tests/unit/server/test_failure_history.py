@@ -20,7 +20,7 @@ from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State
 from plugins.driver import ExitResult
 from tests.support.aclkit import WITH_ACLS, ask, token_for
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.serverkit import Kit, make_job
 from tests.support.state.random_commands import Commands
 from tests.support.state_factory import World, block, plan, uid
@@ -133,7 +133,7 @@ async def test_who_reads_what_and_for_how_long():
         await kit.close()
 
 
-@pytest.mark.parametrize("seed", bank(range(3), range(3, 200)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 3)), range(3, 200)))
 def test_the_stored_health_is_always_the_computed_one(seed):
     state = State()
     commands, index = Commands(seed, state), HealthIndex(state, SimpleNamespace(now_ns=lambda: state.time_ns))

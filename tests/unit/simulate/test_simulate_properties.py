@@ -67,7 +67,7 @@ def test_never_over_committed_and_nothing_is_forgotten(
             assert use.allocations == 0 or use.name not in report.loss.nodes
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(st.integers(1, 40), st.integers(50, 900), st.integers(1, 4))
 def test_the_machines_to_add_are_enough(count: int, cpu: int, have: int) -> None:
     fleet = f'machine "m" {{\n count = {have}\n cpu = 1000\n memory = 8000\n}}\n'

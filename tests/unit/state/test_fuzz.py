@@ -10,6 +10,7 @@ from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
 from daemon.state.commands import Envelope
 from daemon.state.state import State, decode_entry
+from tests.support.banks import sample
 from tests.support.state.random_commands import Commands
 
 
@@ -56,7 +57,7 @@ def test_many_damaged_entries():
     assert fuzz(100_000, 2) > 60_000
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sample([0], range(1, 5)))
 def test_damaged_pieces(seed):
     source = random.Random(seed)
     state = State()

@@ -28,6 +28,7 @@ from daemon.state.commands.base import SCHEMA
 from daemon.state.snapshots.strict import decode_strict
 from daemon.state.state import State, decode_entry
 from daemon.state.table import Table, id_shard, name_shard, prefix_shard
+from tests.support.banks import examples
 from tests.support.state_factory import World, alloc, block, evaluation, job, plan, stop, uid
 
 
@@ -56,7 +57,7 @@ def test_shards_depend_on_the_key_alone():
     assert name_shard(("a", "b")) != name_shard(("ab", "")) or name_shard(("a", "c")) < 64
 
 
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(
     batches=st.lists(st.lists(st.integers(0, 50), max_size=30), max_size=12),
     looks=st.lists(st.integers(0, 60), max_size=5),

@@ -138,7 +138,7 @@ def test_against_a_slow_twin(seed, steps):
         same(state, twin)
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(seed=st.integers(0, 2**32), cut=st.integers(0, 60))
 def test_snapshot_and_replay_give_the_same_bytes(seed, cut):
     """Invariant 5: the log decides, not the way it was read."""
@@ -162,7 +162,7 @@ def test_snapshot_and_replay_give_the_same_bytes(seed, cut):
     assert picture(restored) == picture(state)
 
 
-@settings(max_examples=30, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(seed=st.integers(0, 2**32))
 def test_changes_tell_all_that_happened(seed):
     """A consumer that only hears Changes knows every row."""

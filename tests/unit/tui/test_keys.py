@@ -16,6 +16,7 @@ from contrib.pictures.stage import StageRunner
 from daemon.cli.framework import load
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
+from tests.support.banks import sample
 from tests.support.tuikit import seen, stage
 from tui.actions import ACTIONS, WITH_INPUT, by_id, possible
 from tui.app import Tui
@@ -163,12 +164,12 @@ async def test_old_data_stays_while_the_connection_is_lost():
         assert "no agent responds" not in hands.lines[0] and not hands.app.page.grid.is_old
 
 
-@pytest.mark.parametrize("size", [(20, 6), (1, 1), (300, 80)])
-async def test_any_size_will_do(size):
-    async with stage(size) as hands:
+@pytest.mark.parametrize(("columns", "lines"), sample([(20, 6)], [(1, 1), (300, 80)]))
+async def test_any_size_will_do(columns, lines):
+    async with stage((columns, lines)) as hands:
         for page in "1234567890":
             await hands.press(page, "j")
-        assert len(hands.lines) <= size[1]
+        assert len(hands.lines) <= lines
 
 
 async def test_names_are_only_text():
@@ -445,7 +446,7 @@ async def test_the_editor_keeps_a_text_that_the_servers_have_not_taken():
         assert hands.app.page.heading == "Jobs"
 
 
-@pytest.mark.parametrize("keys", [("1",), ("2",), ("5",), ("3", "l")])
+@pytest.mark.parametrize("keys", sample(["1"], ["2", "5", "3l"]))
 async def test_the_light_theme_reaches_all_of_the_screen(keys):
     async with stage() as hands:
         await hands.press("T", *keys)

@@ -11,7 +11,7 @@ from textual.events import Key, Paste
 from textual.keys import _character_to_key, key_to_character
 
 from contrib.pictures.stage import StageRunner
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.tuikit import stage
 from tui.actions import ACTIONS
 from tui.app import PAGES, Tui
@@ -93,7 +93,7 @@ async def burst(app, events):
 _LONG = [(name, seed) for name in STARTS for seed in range(1, 4)]
 
 
-@pytest.mark.parametrize(("name", "seed"), bank([("jobs", 0), ("topology", 0), ("logs", 0)], _LONG))
+@pytest.mark.parametrize(("name", "seed"), bank(sample([("jobs", 0)], [("topology", 0), ("logs", 0)]), _LONG))
 async def test_random_input(name, seed, monkeypatch, tmp_path):
     chance, witness, sent = random.Random(f"{name} {seed}"), Witness(monkeypatch), []
     monkeypatch.chdir(tmp_path)

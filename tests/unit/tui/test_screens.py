@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.banks import sample
 from tests.support.tuikit import seen, stage
 
 SCREENS = Path(__file__).with_name("screens")
@@ -51,16 +52,16 @@ PAGES = {
 FIRST_PAGES = {"2": "jobs", "3": "allocs", "4": "nodes", "6": "evals", "7": "deployments", "8": "servers"}
 
 
-@pytest.mark.parametrize("size", [(80, 24), (120, 40)], ids=lambda size: f"{size[0]}x{size[1]}")
+@pytest.mark.parametrize(("columns", "lines"), sample([(80, 24)], [(120, 40)]))
 @pytest.mark.parametrize("name", PAGES)
-async def test_a_page_looks_as_it_did(name, size):
+async def test_a_page_looks_as_it_did(name, columns, lines):
     first, keys = "overview", PAGES[name]
     if len(keys) > 1 and keys[0] in FIRST_PAGES:
         first, keys = FIRST_PAGES[keys[0]], keys[1:]
-    async with stage(size, first=first) as hands:
+    async with stage((columns, lines), first=first) as hands:
         await hands.press(*keys)
         found = seen(hands.app)
-    path = SCREENS / f"{name}-{size[0]}x{size[1]}.txt"
+    path = SCREENS / f"{name}-{columns}x{lines}.txt"
     if os.environ.get("ENCAMP_REWRITE"):
         path.parent.mkdir(exist_ok=True)
         path.write_text(f"{found}\n")

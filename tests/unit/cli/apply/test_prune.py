@@ -8,7 +8,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.cli.apply.resources import Key
 from daemon.cli.apply.unread import search
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.cli.two_regions import in_regions, job_text, regions
 
 __all__ = ["regions"]
@@ -62,7 +62,7 @@ def apply(encamp, regions):
     return call
 
 
-@pytest.mark.parametrize("seed", bank(range(3), range(3, 60)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 3)), range(3, 60)))
 def test_no_edit_removes_a_job_that_is_still_declared(apply, regions, sets, tmp_path, seed):
     chance, files = random.Random(seed), {}
     for folder in sets:

@@ -14,6 +14,7 @@ from tests.support.raft.story import story
 
 
 @pytest.mark.parametrize("block", bank([0], range(1, 4)))
+@pytest.mark.thorough
 def test_seeds_keep_the_properties(block):
     commits = reads = 0
     for seed in range(block * 50, block * 50 + 50):

@@ -17,6 +17,7 @@ from daemon.consensus.raft.messages import (
     encode_message,
 )
 from daemon.model.errors import PeerFault, Unavailable
+from tests.support.banks import sample
 from tests.support.raft.scripts import figure_8, read_of_a_leader_that_was, snapshot_race
 from tests.support.raft.story import ELECTION_MS, Story
 from tests.support.raft.table import Table, change, cluster
@@ -53,7 +54,7 @@ def test_what_is_committed_is_not_overwritten_by_a_leader_that_lacks_it():
     assert a.core.term_at(2) == 2
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sample([0], range(1, 5)))
 def test_three_servers_that_reboot_together_find_each_other(seed):
     story = Story(seed, hosts=3)
     world = story.world

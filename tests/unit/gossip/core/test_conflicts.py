@@ -16,7 +16,7 @@ from gossip.memory.transport import Fabric
 from gossip.memory.world import Host, World
 from gossip.model import Address, EventKind
 from gossip.shell.member import Gossip
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.gossip.cluster import address_of, config_of, join, told, view
 from tests.support.socketkit import FAST, at, until
 
@@ -69,7 +69,7 @@ def settled(hosts: list[Host]) -> bool:
     )
 
 
-@pytest.mark.parametrize("seed", bank(range(2), range(2, 8)))
+@pytest.mark.parametrize("seed", bank(sample([0], [1]), range(2, 8)))
 @pytest.mark.parametrize(("small", "large"), [(1, 2), (2, 3), (1, 6), (4, 9)])
 def test_the_member_that_most_know_keeps_its_name(seed: int, small: int, large: int) -> None:
     world = World(seed)
@@ -96,7 +96,7 @@ def test_a_conflict_is_an_event_with_both_records() -> None:
         assert found[0].member.name == found[0].rival.name == "n99"
 
 
-@pytest.mark.parametrize("seed", bank(range(2), range(2, 8)))
+@pytest.mark.parametrize("seed", bank(sample([0], [1]), range(2, 8)))
 def test_in_a_tie_one_stays(seed: int) -> None:
     world = World(seed)
     one, two = merged(world, 2, 2)
@@ -104,7 +104,7 @@ def test_in_a_tie_one_stays(seed: int) -> None:
     assert two[-1].up  # its address is the lower one
 
 
-@pytest.mark.parametrize("seed", bank(range(4), range(4, 20)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 4)), range(4, 20)))
 def test_with_loss_never_both_leave(seed: int) -> None:
     world = World(seed)
     world.links.loss = 0.25

@@ -65,7 +65,7 @@ def test_the_order_of_facts_does_not_matter(facts: list[m.Message], order: rando
     assert believe(shuffled) == believe(facts)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.lists(FACTS, max_size=12))
 def test_hearing_everything_twice_changes_nothing(facts: list[m.Message]) -> None:
     assert believe(facts + facts) == believe(facts)

@@ -13,6 +13,7 @@ from gossip.errors import Busy, ConfigError, Refused
 from gossip.memory.world import World
 from gossip.model import Status
 from gossip.shell.member import Gossip
+from tests.support.banks import sample
 from tests.support.gossip.cluster import address_of, agree, all_see, config_of, join, joined, sees, told
 
 ROLE = {"role": "server"}
@@ -89,7 +90,9 @@ def test_payloads_that_others_could_not_read_are_refused() -> None:
         hosts[0].do(hosts[0].core.answer, asked[0].handle, text)
 
 
-@pytest.mark.parametrize(("size", "senders", "payload"), [(5, 1, 20), (5, 5, 20), (5, 5, 480), (12, 3, 480)])
+@pytest.mark.parametrize(
+    ("size", "senders", "payload"), sample([(5, 1, 20)], [(5, 5, 20), (5, 5, 480), (12, 3, 480)])
+)
 def test_every_event_that_is_accepted_arrives(size: int, senders: int, payload: int) -> None:
     """A program sends as fast as it may; what is too much is refused, and the rest reaches everybody."""
     world = World(7)

@@ -13,13 +13,14 @@ import pytest
 from gossip import Gossip, RotationIncomplete
 from gossip.shell import files
 from gossip.wire.keyring import fingerprint
+from tests.support.banks import sample
 from tests.support.gossip.virtual import network, seeds, virtually
 from tests.support.socketkit import config
 
 KEY, NEW, OTHER = b"k" * 32, b"n" * 32, b"o" * 32
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sample([0], range(1, 8)))
 def test_a_rotation_needs_one_try_while_packets_are_lost(seed: int) -> None:
     async def main() -> None:
         async with network(seed) as net:

@@ -16,6 +16,7 @@ from daemon.model.errors import InvalidInput
 from daemon.node.runner.last_lines import readable
 from daemon.node.serve.files import stream_file
 from daemon.node.serve.logs import LogReader, Place, stream_logs
+from tests.support.banks import examples
 from tests.support.nodekit import MemoryStream, until
 
 
@@ -39,7 +40,7 @@ async def read(root: Path, *, offset=0, origin="start"):
     return stream.data
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(
     st.lists(st.binary(max_size=9), max_size=4),
     st.integers(0, 50),
@@ -54,7 +55,7 @@ def test_rotated_files_are_one_stream(tmp_path_factory, files, offset, origin, f
     assert asyncio.run(read(root, offset=offset, origin=origin)) == wanted
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.lists(st.binary(max_size=9), max_size=4), st.integers(0, 4), st.integers(0, 9), st.integers(0, 20))
 def test_the_last_bytes_after_a_place(tmp_path_factory, files, file, at, most):
     root = tmp_path_factory.mktemp("logs")

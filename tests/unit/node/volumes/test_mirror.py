@@ -11,7 +11,7 @@ import pytest
 from daemon.api.volume_data import FileEntry, FilePage, FileQuery, FileRange
 from daemon.node.volumes import mirror
 from daemon.node.volumes.mirror import Mirror, answer, batches
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.trees import change, described
 
 
@@ -42,7 +42,7 @@ def settle(monkeypatch):
     return lambda: time.sleep(0.012)
 
 
-@pytest.mark.parametrize("seed", bank(range(5), range(5, 400)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 5)), range(5, 400)))
 def test_the_final_pass_gives_an_exact_copy(source, copy, seed, settle, monkeypatch):
     random, made = Random(seed), Mirror(copy)
     monkeypatch.setattr(mirror, "PAGE_BYTES", random.choice([300, 40_000]))

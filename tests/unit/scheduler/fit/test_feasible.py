@@ -268,7 +268,7 @@ def test_a_static_port_is_not_given_again_as_a_dynamic_one() -> None:
     assert choose_ports(working, 0, PortAsk(static, dynamic), Ids(1, "", 1)) is None
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(
     st.integers(0, 6),
     st.lists(st.integers(19998, 20008), max_size=3, unique=True),

@@ -21,6 +21,7 @@ from daemon.scheduler.place import Placer
 from daemon.scheduler.rank.score import anti_affinity, binpack, exponents, loose, pack_rows
 from daemon.scheduler.schedule import schedule
 from tests import ROOT
+from tests.support.banks import examples
 from tests.support.fleetkit import (
     NOW,
     SECOND,
@@ -119,7 +120,7 @@ NODES = st.lists(
 )
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(80), deadline=None)
 @given(
     NODES,
     st.lists(st.tuples(st.booleans(), st.integers(0, 20)), max_size=12),

@@ -10,7 +10,7 @@ from daemon.model.enums import JobType
 from daemon.model.policies import Affinity, Constraint, EphemeralDisk, MigrateStrategy, Spread, SpreadTarget
 from daemon.model.resources import Network, Port
 from daemon.scheduler.rebalance.planner import plan_rebalance
-from tests.support.banks import bank
+from tests.support.banks import bank, sample
 from tests.support.movekit import against_exact, carry_out, grown, node, sized
 from tests.support.serverkit import make_job
 
@@ -96,7 +96,7 @@ def test_a_single_instance_moves_with_a_warning_and_never_automatically():
     assert not plan_rebalance(state, ["even"], 1, is_automatic=True).moves
 
 
-@pytest.mark.parametrize("seed", bank(range(6), range(6, 400)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 6)), range(6, 400)))
 def test_the_scheduler_agrees_with_each_move_and_a_second_run_moves_nothing(seed):
     random, rules = Random(seed), [{}, {}, IN_A, LIKES_A, SPREAD, TARGETS, ONE_A_RACK, ONE_A_NODE, PORT]
     jobs = [
@@ -108,7 +108,7 @@ def test_the_scheduler_agrees_with_each_move_and_a_second_run_moves_nothing(seed
         rebalanced(world, "repair", random.choice(("even", "pack")))
 
 
-@pytest.mark.parametrize("seed", bank(range(6), range(6, 400)))
+@pytest.mark.parametrize("seed", bank(sample([0], range(1, 6)), range(6, 400)))
 @pytest.mark.parametrize("goal", ["even", "pack"])
 def test_a_shortened_plan_keeps_the_rules_too(seed, goal):
     random = Random(seed)

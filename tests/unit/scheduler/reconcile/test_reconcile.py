@@ -410,7 +410,7 @@ def test_any_history_keeps_the_rules(
 
 
 @example([("count", 1), ("spec", 1), ("done", 0), ("done", 0)], 1, 1, None)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(
     EVENTS,
     st.sampled_from([None, 1, 2]),

@@ -8,6 +8,7 @@ import pytest
 
 from daemon.rpc.timeouts import BEAT_S, BEATS_PER_S, EXPIRY_S
 from daemon.server.nodes.heartbeat import Heartbeats
+from tests.support.banks import sample
 
 #: seconds between two looks of the server at its table.
 TICK_S = 1.0
@@ -31,7 +32,7 @@ def run(
     return down
 
 
-@pytest.mark.parametrize("count", [1_000, 10_000])
+@pytest.mark.parametrize("count", sample([1_000], [10_000]))
 def test_the_dead_are_down_in_time_and_no_living_one_ever(count: int) -> None:
     source = random.Random(count)
     beats = {f"node-{n:05d}": source.uniform(0, BEAT_S) for n in range(count)}
@@ -42,7 +43,7 @@ def test_the_dead_are_down_in_time_and_no_living_one_ever(count: int) -> None:
     assert list(down) == ["node-00007"] and down["node-00007"] - 31.5 < table.silence_s + 2 * TICK_S
 
 
-@pytest.mark.parametrize("count", [1_000, 10_000])
+@pytest.mark.parametrize("count", sample([1_000], [10_000]))
 @pytest.mark.parametrize("silence_s", [0.5, 5.0, 30.0])
 def test_a_new_leader_gives_all_of_them_one_whole_expiry(count: int, silence_s: float) -> None:
     source = random.Random(count)

@@ -5,10 +5,11 @@ import random
 import pytest
 
 from daemon.api import catalog as api
+from tests.support.banks import sample
 from tests.support.movekit import sized
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sample([0], range(1, 3)))
 async def test_partial_lists_add_up_even_if_responses_are_lost(kit, monkeypatch, seed):
     monkeypatch.setattr("daemon.server.endpoints.nodes.JOURNAL_FROM", 2)
     monkeypatch.setattr("daemon.server.nodes.watch.JOURNAL_MAX", 12)
