@@ -393,9 +393,10 @@ def unread(root, task_id):
 
 async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
     """Writers block after a known amount, requests fail at their deadline in words, late requests are not done."""
-    monkeypatch.setattr("plugins.supervisor.keeper.REQUEST_S", 0.5)
     async with supervised(tmp_path) as client:
         await client.start(spec_of(tmp_path, "w", "", argv=writer(1_000_000)))
+        # only while it is frozen: on a busy machine, other requests take longer too
+        monkeypatch.setattr("plugins.supervisor.keeper.REQUEST_S", 0.5)
         os.kill(client.pid, signal.SIGSTOP)
         try:
             began = time.monotonic()
@@ -404,8 +405,10 @@ async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
                 await client._keeper.call("start", 0.5, key=key_of("late"), spec=late)
             assert caught.value.recoverable and time.monotonic() - began < 5
             assert read_stat(int((tmp_path / "sup/supervisor.lock").read_text())).state == "T"
+            await eventually(lambda: unread(tmp_path, "w"), "the task has written")
             assert 0 < unread(tmp_path, "w") <= PIPE_BYTES, "the documented bound"
         finally:
+            monkeypatch.undo()
             os.kill(client.pid, signal.SIGCONT)
         assert (await asyncio.wait_for(client.wait("w"), 60)).exit_code == 0
         assert [info.id for info in await client.list()] == ["w"], (
