@@ -84,6 +84,8 @@ def pytest_collection(session: pytest.Session) -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     item.add_marker(_folder(item))
+    if item.get_closest_marker("sampled") and any(item.callspec.indices.values()):
+        item.add_marker("thorough")
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

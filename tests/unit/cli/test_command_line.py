@@ -235,6 +235,7 @@ SLOW = set(
     "line",
     ["node status", "job status web", "alloc logs abcd", "job validate {file}", "job run -detach {file}"],
 )
+@pytest.mark.sampled
 def test_frequent_commands_load_nothing_slow(
     line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

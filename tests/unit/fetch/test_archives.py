@@ -82,6 +82,7 @@ def samples():
 
 @pytest.mark.parametrize("count", [90, pytest.param(3000, marks=pytest.mark.long)])
 @pytest.mark.parametrize(("kind", "data", "whole", "covered", "valid_lengths"), list(samples()))
+@pytest.mark.sampled
 def test_a_truncated_or_corrupt_archive_fails_or_gives_exactly_its_files(
     tmp_path, kind, data, whole, covered, valid_lengths, count
 ):

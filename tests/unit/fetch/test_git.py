@@ -63,6 +63,7 @@ def here(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("key", [KEY, b64encode(KEY.encode()).decode(), ""])
+@pytest.mark.sampled
 def test_ssh_gets_the_key_and_connects_to_the_checked_address_of_a_known_host(here, tmp_path, key):
     repository(tmp_path / "repo")
     assert clone(here, f"ssh://git@localhost:2222{tmp_path}/repo", ssh_key=key) == ""
@@ -134,6 +135,7 @@ def served(tmp_path):
 @pytest.mark.parametrize(
     ("login", "in_url"), [("me:hunter2 /$'", "me:hunter2%20%2F$'"), ("hunter2:", "hunter2")]
 )
+@pytest.mark.sampled
 def test_a_password_opens_nested_submodules_and_is_written_nowhere(here, served, login, in_url):
     repository(served / "leaf")
     with_submodule(served / "inner", "a leaf", "../leaf", served / "leaf")
@@ -161,6 +163,7 @@ def test_a_password_is_not_given_to_the_host_of_a_submodule(here, served):
         ("git@127.0.0.2:{}/inner", {"ssh_key": KEY, "refused": ("127.0.0.2/32",)}, "127.0.0.2 is refused"),
     ],
 )
+@pytest.mark.sampled
 def test_a_submodule_cannot_reach_what_the_job_cannot(here, served, url, facts, why):
     with_submodule(served / "repo", "part", url.format(served), served / "inner")
     with git_server(served) as web:
@@ -170,6 +173,7 @@ def test_a_submodule_cannot_reach_what_the_job_cannot(here, served, url, facts, 
 
 
 @pytest.mark.parametrize("scheme", ["http", "ssh"])
+@pytest.mark.sampled
 def test_a_submodule_over_ssh_is_fetched_from_its_own_host(here, served, scheme):
     with_submodule(served / "repo", "part", f"git@127.0.0.2:{served}/inner", served / "inner")
     with git_server(served) as web:
@@ -191,6 +195,7 @@ def test_a_submodule_over_ssh_is_fetched_from_its_own_host(here, served, scheme)
         ("refs/pull/1/head", 0, "HEAD", "v1"),
     ],
 )
+@pytest.mark.sampled
 def test_the_result_is_a_clone_with_its_branch_and_tags(here, served, ref, depth, head, described):
     git(served / "repo", "update-ref", "refs/pull/1/head", "v1")
     git(served / "repo", "branch", "v1")  # the tag of this name wins

@@ -255,6 +255,7 @@ def test_a_damaged_file_never_crashes(path: Path, at: int, length: int, put: str
     ],
     ids=lambda text: text[:12].replace("\n", " "),
 )
+@pytest.mark.sampled
 def test_deep_text_gives_an_error_with_a_place(text: str) -> None:
     result = never_crashes(text)
     assert result.errors

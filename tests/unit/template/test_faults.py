@@ -69,6 +69,7 @@ def test_all_that_is_missing_is_named_at_once():
         '{{ sprig_repeat 1000000 "- a\\n" | parseYAML }}',
     ],
 )
+@pytest.mark.sampled
 def test_what_would_never_end_or_fill_the_memory_is_refused(text):
     assert fault(text).kind in ("too-large", "function", "depth")
 

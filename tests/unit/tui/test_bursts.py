@@ -29,6 +29,7 @@ def stops(hands):
 
 @pytest.mark.parametrize("together", [True, False])
 @pytest.mark.parametrize(("word", "stopped"), [("yes", ["billing"]), ("Y", ["billing"]), ("no", [])])
+@pytest.mark.sampled
 async def test_a_word_and_enter_are_one_answer(word, stopped, together, monkeypatch):
     monkeypatch.setattr(keyboard, "ANSWER_GAP_S", 3600)
     async with stage(first="jobs") as hands:

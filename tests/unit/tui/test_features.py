@@ -166,6 +166,7 @@ async def test_lines_of_stderr_have_another_colour():
 
 
 @pytest.mark.parametrize("first", ["jobs", "allocs", "nodes"])
+@pytest.mark.sampled
 async def test_the_page_of_an_object_measures_only_while_it_shows_the_usage(first):
     async with stage(first=first, nodes=3) as hands:
         measured = hands.app.meter.runner.answers.measured

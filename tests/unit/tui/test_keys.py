@@ -307,6 +307,7 @@ async def test_footer_menu_and_help_name_the_users_own_keys(tmp_path, monkeypatc
 @pytest.mark.parametrize(
     ("page", "word"), [("2", "K stop"), ("4", "D drain"), ("7", "P promote"), ("3", "l logs")]
 )
+@pytest.mark.sampled
 async def test_the_footer_offers_what_belongs_to_the_row_and_always_the_menu_and_help(page, word):
     async with stage() as hands:
         await hands.press(page)

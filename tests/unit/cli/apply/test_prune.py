@@ -108,6 +108,7 @@ def test_no_edit_removes_a_job_that_is_still_declared(apply, regions, sets, tmp_
         (in_regions("east", "west"), in_regions("east"), ["west"]),
     ],
 )
+@pytest.mark.sampled
 def test_a_job_is_removed_only_from_the_regions_that_its_file_drops(
     apply, regions, sets, before, after, removed
 ):
@@ -118,6 +119,7 @@ def test_a_job_is_removed_only_from_the_regions_that_its_file_drops(
 
 
 @pytest.mark.parametrize("spell", SPELLINGS)
+@pytest.mark.sampled
 def test_a_job_is_found_however_it_is_saved(apply, regions, sets, spell):
     (sets[0] / "web.hcl").write_bytes(spell(job_text("web")))
     (sets[0] / "notes.hcl").write_text('text = <<END\n  job "example" {}\nEND\n')

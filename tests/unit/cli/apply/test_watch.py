@@ -132,6 +132,7 @@ def test_healing_undoes_changes_by_hand_except_counts_that_the_file_leaves_open(
 
 
 @pytest.mark.parametrize("top", ["", in_regions("east", "west")])
+@pytest.mark.sampled
 def test_healing_leaves_an_automatic_revert_until_the_next_commit(repository, regions, encamp, top):
     poll, top = repository.watcher(heals=True), top + "update { auto_revert = true }"
     for end in ("", "failed"):
@@ -162,6 +163,7 @@ def test_healing_repeats_no_batch_job_and_keeps_a_removal_due(repository, region
 
 
 @pytest.mark.parametrize(("end", "said"), [("failed", "not healed"), ("", "Healing")])
+@pytest.mark.sampled
 def test_healing_undoes_a_manual_revert_unless_the_deployment_had_failed(
     repository, regions, encamp, end, said
 ):

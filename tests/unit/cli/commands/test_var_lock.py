@@ -81,6 +81,7 @@ def holding(agent, folder, script=SCRIPT, steps=("detached", "step"), **options)
 
 
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP", "SIGINT", "SIGQUIT"])
+@pytest.mark.sampled
 def test_a_signal_ends_all_processes_before_the_lock_is_released(agent, tmp_path, name):
     with holding(agent, tmp_path, f"ulimit -c 0; {SCRIPT}") as holder:
         holder.process.send_signal(signal.Signals[name])
@@ -88,6 +89,7 @@ def test_a_signal_ends_all_processes_before_the_lock_is_released(agent, tmp_path
 
 
 @pytest.mark.parametrize("whom", ["var lock", "its process group", "the guard"])
+@pytest.mark.sampled
 def test_kill_9_ends_all_processes(agent, tmp_path, whom):
     with holding(agent, tmp_path) as holder:
         pid = holder.process.pid

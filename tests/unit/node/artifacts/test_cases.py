@@ -66,6 +66,7 @@ async def test_an_archive_is_unpacked_without_its_setuid_bits_and_with_its_links
 
 
 @pytest.mark.parametrize("ending", ["tar", "tar.gz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "zip"])
+@pytest.mark.sampled
 async def test_every_kind_of_archive_is_unpacked(place, web, ending):
     kind = {"tar": "", "gz": "gz", "bz2": "bz2", "xz": "xz"}.get(
         ending.replace("tbz2", "bz2").replace("txz", "xz").split(".")[-1], ""
@@ -114,6 +115,7 @@ async def test_a_file_with_another_checksum_never_appears(place, web):
 
 
 @pytest.mark.parametrize("kind", ["md5", "sha1", "sha256", "sha512"])
+@pytest.mark.sampled
 async def test_a_file_with_the_right_checksum_appears(place, web, kind):
     value = hashlib.new(kind, b"hello").hexdigest()
     await place.fetch(Artifact(source=f"{web.url}/app.txt", options={"checksum": f"{kind}:{value}"}))
@@ -287,6 +289,7 @@ async def test_a_cut_off_file_of_zstandard_is_an_error(place, web):
 
 
 @pytest.mark.parametrize("isolation", ["none", "chroot", "image"])
+@pytest.mark.sampled
 async def test_the_directory_of_the_task_and_the_shared_one_are_destinations_themselves(
     place, web, isolation
 ):

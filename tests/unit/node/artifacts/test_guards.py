@@ -101,6 +101,7 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
         ([("pipe", tarfile.FIFOTYPE)], "which is a device or a pipe"),
     ],
 )  # fmt: skip
+@pytest.mark.sampled
 async def test_nothing_in_an_archive_leads_out_of_it(place, web, members, why):
     web.pages["/a.tgz"] = tarball(*members)
     assert why in await trouble(place, f"{web.url}/a.tgz")

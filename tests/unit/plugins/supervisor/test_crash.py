@@ -101,6 +101,7 @@ async def test_last_output_of_a_task_that_ends_without_supervisor(tmp_path, atta
 
 
 @pytest.mark.parametrize("cgroup", [True, False])
+@pytest.mark.sampled
 async def test_adopted_task_is_stopped_wholly(tmp_path, cgroup):
     async with supervised(tmp_path) as client:
         script = "(setsid sh -c 'sleep 3000 & sleep 3000' &) ; sleep 3000 & sleep 3000"

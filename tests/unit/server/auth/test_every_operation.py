@@ -256,6 +256,7 @@ def test_the_table_has_every_operation():
 
 
 @pytest.mark.parametrize("way", ["leader", "follower", "node", "region"])
+@pytest.mark.sampled
 async def test_every_operation_with_every_token(cluster, way):
     state = (cluster.west if way == "region" else cluster.leader).log.state
     first = {"leader": cluster.leader, "node": node_agent(cluster.network, "agent", cluster.follower)}.get(

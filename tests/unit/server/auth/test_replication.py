@@ -102,6 +102,7 @@ async def test_regions_that_name_each_other_do_not_pass_a_write_back_and_forth(n
 
 @pytest.mark.parametrize("remedy", ["restore", "consent"])
 @pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.sampled
 async def test_an_authoritative_region_that_was_founded_again_deletes_nothing(
     network, caplog, remedy, restarts
 ):

@@ -37,6 +37,7 @@ def ids(site):
 
 @pytest.mark.parametrize("cause", ["drain", "update"])
 @pytest.mark.parametrize("event", ["nothing", "new fails", "new is stopped", "newer version"])
+@pytest.mark.sampled
 async def test_one_instance_is_always_healthy(site, cause, event):
     old, new = await pair(site, cause)
     if event == "new fails":
@@ -138,6 +139,7 @@ def test_a_client_of_nomad_does_not_lose_the_order():
 
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
 @pytest.mark.parametrize("event", ["is drained", "fails", "is stopped", "is lost"])
+@pytest.mark.sampled
 async def test_a_failed_version_does_not_spread(site, order, event):
     await site.join(3)
     await site.run(web(count=2))

@@ -87,6 +87,7 @@ async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_sto
 
 
 @pytest.mark.parametrize("command", ["tool", "${NOMAD_TASK_DIR}/tool", "local/script"])
+@pytest.mark.sampled
 async def test_a_downloaded_file_or_a_template_runs_as_the_command(tmp_path, web, command):
     web.pages["/tool"] = b"#!/bin/sh\nexec sleep 60"
     task = make_task(
