@@ -8,6 +8,7 @@ import sys
 import urllib.request
 
 import psutil
+import pytest
 
 from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import Agent, port_of, wait_for
@@ -57,6 +58,7 @@ def test_a_dev_agent_leaves_nothing_behind(make_agent: AgentFactory) -> None:
     assert not agent.socket.exists()
 
 
+@pytest.mark.thorough
 def test_a_rolling_update_replaces_one_after_the_other_by_health(dev_agent: Agent) -> None:
     dev_agent.run("job", "run", dev_agent.job(service("roll", count=3)))
     changed = service("roll", count=3, args='["-c", "exec sleep 301"]')
@@ -94,6 +96,7 @@ def test_tasks_outlive_the_agent_and_are_taken_back(durable_agent: Agent) -> Non
     wait_for("the task to be gone", lambda: not psutil.pid_exists(pid), 15)
 
 
+@pytest.mark.thorough
 def test_a_system_job_lands_on_a_node_that_joins_later(make_agent: AgentFactory) -> None:
     server = make_agent(name="server").start()
     server.run("job", "run", server.job(service("everywhere", type_="system")))

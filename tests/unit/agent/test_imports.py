@@ -12,6 +12,7 @@ import pytest
     ("role", "unwanted"),
     [("daemon.node.agent", {"numpy", "cryptography"}), ("daemon.server.server", {"daemon.node.agent"})],
 )
+@pytest.mark.thorough
 def test_a_role_does_not_load_the_other(role: str, unwanted: set[str]) -> None:
     code = f"import sys, daemon.agent.run, {role}; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
@@ -24,6 +25,7 @@ def test_the_http_process_loads_large_libraries_only_for_the_routes_that_need_th
     assert not {"numpy", "cryptography", "prometheus_client"} & set(done.stdout.split())
 
 
+@pytest.mark.thorough
 def test_an_idle_agent_does_not_load_what_only_some_jobs_need() -> None:
     code = "import sys, daemon.agent.run, daemon.node.agent, daemon.server.server, plugins.manager as m\n"
     code += "m.PluginManager().load_all(); print(*sys.modules)"

@@ -4,6 +4,8 @@ import ast
 from collections import defaultdict
 from pathlib import Path
 
+import pytest
+
 import daemon
 from daemon.api import catalog as api
 from daemon.api.base import Query, Write
@@ -40,6 +42,7 @@ def read_by_shared_handlers():
     }
 
 
+@pytest.mark.thorough
 def test_no_field_of_a_request_is_ignored():
     read, shared, ignored = attributes_read(), read_by_shared_handlers(), set()
     for operation in api.OPERATIONS.values():

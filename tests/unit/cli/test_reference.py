@@ -203,6 +203,7 @@ def test_explain_shows_one_entry_for_a_key_and_suggests_a_name(encamp) -> None:
     assert encamp("explain", "(").code == 1
 
 
+@pytest.mark.thorough
 def test_building_the_reference_does_not_change_the_commands() -> None:
     code = (
         "from daemon.cli.main import main\n"

@@ -74,6 +74,7 @@ EXEMPT = {
 }
 
 
+@pytest.mark.thorough
 def test_each_key_changes_the_job_or_causes_a_message(tmp_path, monkeypatch):
     """Each key of each mapping is left out in turn, in the projects that have it."""
     read_all, projects = forms._all, [*PROJECTS.values(), *RARE_KEYS]

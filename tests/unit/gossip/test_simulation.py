@@ -80,6 +80,7 @@ def test_many_seeds_keep_the_invariants(size: int, seeds: int) -> None:
         story(seed, size, keys=(b"k" * 32,) if seed % 3 == 0 else ())
 
 
+@pytest.mark.thorough
 def test_a_seed_repeats_in_another_process_with_another_hash_seed() -> None:
     root = ROOT
     logs = []
@@ -121,6 +122,7 @@ def test_a_join_is_visible_everywhere_within_a_second() -> None:
 
 
 @pytest.mark.parametrize(("seed", "hours"), bank([(1, 0.25)], [(1, 1.0), (2, 10.0)]))
+@pytest.mark.thorough
 def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) -> None:
     """10% loss, and one member that gets no processor for up to 3 s, again and again."""
     world = World(seed)
@@ -144,10 +146,11 @@ def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) 
 @pytest.mark.parametrize(
     ("preset", "size", "count"),
     bank(
-        sample([("wan", 3, 200)], [("lan", 3, 300), ("lan", 5, 200)]),
+        [("lan", 3, 300), ("lan", 5, 200), ("wan", 3, 200)],
         [("lan", 10, 120), ("lan", 25, 30), ("wan", 10, 120)],
     ),
 )
+@pytest.mark.thorough
 def test_times_are_within_the_reference(preset: str, size: int, count: int) -> None:
     """Within the reference's figures, or, where its few trials fell short of what can be, within the best possible.
 

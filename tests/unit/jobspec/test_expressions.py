@@ -297,6 +297,7 @@ def test_a_bomb_of_aliases_is_refused() -> None:
     assert "too large" in message_of(text)
 
 
+@pytest.mark.thorough
 def test_a_template_cannot_eat_the_memory() -> None:
     loops = "".join(f"%{{ for x{n} in range(1000) }}" for n in range(4))
     assert "too" in message_of('"' + loops + "x" + "%{ endfor }" * 4 + '"')

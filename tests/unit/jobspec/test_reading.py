@@ -134,6 +134,7 @@ def run(code: str, **environment: str) -> str:
     return done.stdout
 
 
+@pytest.mark.thorough
 def test_the_grammar_is_cached_where_the_user_can_write(tmp_path: Path) -> None:
     import hcl2
 

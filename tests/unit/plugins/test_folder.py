@@ -18,6 +18,7 @@ def folder(tmp_path):
     assert not descriptors() - before
 
 
+@pytest.mark.thorough
 def test_a_tree_deeper_than_any_path_and_any_number_of_descriptors_is_removed(folder):
     """A loop of `mkdir x; cd x` makes one in a second; a removal that goes down into it would end half-way."""
     at = Folder(os.dup(folder.fd))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -79,6 +80,7 @@ def test_the_machines_to_add_are_enough(count: int, cpu: int, have: int) -> None
     assert found == needed
 
 
+@pytest.mark.thorough
 def test_the_answer_does_not_depend_on_the_process() -> None:
     code = (
         "import msgspec, hashlib; from tests.support.simkit import *; from daemon.simulate.simulate import simulate;"

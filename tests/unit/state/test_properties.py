@@ -228,6 +228,7 @@ print(hashlib.sha256(b"".join(state.snapshot().pieces())).hexdigest())
 """
 
 
+@pytest.mark.thorough
 def test_every_process_comes_to_the_same_state():
     state = State()
     commands = Commands(11, state)

@@ -160,6 +160,7 @@ def job_file(count):
 """
 
 
+@pytest.mark.thorough
 async def test_the_editor_never_undoes_a_change_of_somebody_else_without_asking(kit, tmp_path):
     def stored():
         return kit.server.context.state.job("default", "web")

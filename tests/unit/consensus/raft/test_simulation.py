@@ -53,6 +53,7 @@ def test_the_stories_meet_what_they_are_for():
     assert wanted <= seen, wanted - seen
 
 
+@pytest.mark.thorough
 def test_a_seed_replays_in_another_process_with_another_hash_seed():
     code = "from tests.support.raft.story import story; print([story(n).digest for n in (3, 8, 11)])"
     told = set()

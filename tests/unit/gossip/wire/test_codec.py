@@ -349,6 +349,7 @@ def mangled(rng: random.Random, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("cases", [4000, pytest.param(100_000, marks=pytest.mark.long)])
+@pytest.mark.thorough
 def test_fuzzed_decoders_raise_one_error(cases: int) -> None:
     rng = random.Random(26)
     seeds = [encode(message) for message in EXAMPLES]

@@ -168,6 +168,7 @@ async def test_git_gives_one_folder_or_one_file_of_a_repository(place, tmp_path)
     assert "repo has no directory or file 'missing'" in told
 
 
+@pytest.mark.thorough
 async def test_a_commit_is_fetched_by_its_id_also_with_a_depth(place, tmp_path):
     commit = repository(tmp_path / "git/repo")
     with git_server(tmp_path / "git") as web:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
 from msgspec.structs import replace
 
 from daemon.model.csi import CSIAttachment, CSIClaim, NodeMounts
@@ -51,6 +52,7 @@ def test_a_claim_is_released_only_when_its_allocation_has_ended_here_and_is_unmo
     assert (staged.released, staged.is_unstaged, unstaged.is_unstaged) == (("a",), False, True)
 
 
+@pytest.mark.thorough
 def test_an_agent_without_csi_or_grpc_checks_loads_no_library_for_them():
     code = "import sys, daemon.agent.run, daemon.node.agent; print(*sys.modules)"
     loaded = subprocess.run(

@@ -50,6 +50,7 @@ CHILD = """
 """
 
 
+@pytest.mark.thorough
 def test_a_start_that_ends_the_agent_is_given_up_and_the_rest_runs(tmp_path, request):
     # as root, the agents leave the secrets of their tasks mounted
     request.addfinalizer(lambda: end_relatives(tmp_path))

@@ -57,6 +57,7 @@ def writer(count: int) -> list[str]:
     return [sys.executable, "-S", "-c", WRITER.format(count=count)]
 
 
+@pytest.mark.thorough
 async def test_killed_supervisor_loses_no_byte(tmp_path):
     async with supervised(tmp_path) as client:
         count = 3_000_000
@@ -340,6 +341,7 @@ async def test_ended_while_both_were_dead(tmp_path):
 
 
 @pytest.mark.parametrize("cgroup", [True, False])
+@pytest.mark.thorough
 async def test_a_moved_directory_leaves_nothing_running(tmp_path, cgroup):
     """Whoever begins anew at the same place ends what nobody can reach any more, and nothing else."""
     near = tmp_path / "near"
@@ -392,6 +394,7 @@ def unread(root, task_id):
         os.close(fd)
 
 
+@pytest.mark.thorough
 async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
     """Writers block after a known amount, requests fail at their deadline in words, late requests are not done."""
     async with supervised(tmp_path) as client:
@@ -428,6 +431,7 @@ async def test_a_frozen_supervisor_at_start_is_named(tmp_path, monkeypatch):
             os.kill(client.pid, signal.SIGCONT)
 
 
+@pytest.mark.thorough
 async def test_kill_right_after_start_is_never_two(tmp_path):
     """SIGKILL around a start: the repeated request finds the first process, or none ran."""
     async with supervised(tmp_path) as client:

@@ -193,6 +193,7 @@ print(hashlib.sha256(b"".join(msgspec.msgpack.encode(a) for a in out)).hexdigest
 """
 
 
+@pytest.mark.thorough
 def test_the_same_input_gives_the_same_bytes_in_every_process() -> None:
     root = ROOT
     seen = {

@@ -175,6 +175,7 @@ def body_of(route):
     return known or given, fields
 
 
+@pytest.mark.thorough
 async def test_each_parameter_has_an_effect_or_causes_a_warning(site):
     silent = []
     for route in routes("GET", "PUT", "DELETE"):
