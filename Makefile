@@ -2,8 +2,8 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-# many tests wait more than they compute, so two more than there are cores
-JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+# many tests wait more than they compute, but each worker collects all of them: one more than there are cores
+JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # without the cache of compiled files every process that a test starts would compile all of encamp
 unexport PYTHONDONTWRITEBYTECODE
 # for what is slow to build and independent of the checkout
@@ -64,7 +64,7 @@ test-system: JOBS = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
 test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades, planted bugs and banks of seeds; as root it installs system packages
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
-	@$(PYTEST) -n logical -m "not long and (thorough or hypothesis)" $(QUICK)
+	@$(PYTEST) -n logical -m "not long and (thorough or hypothesis or frames)" $(QUICK)
 
 browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web UI
 	@contrib/dev/prepare-machine chromium

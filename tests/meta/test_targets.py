@@ -57,7 +57,7 @@ def test_make_test_system_runs_the_rest_of_what_make_test_samples():
     sampled = recipe("test").splitlines()[-1]
     rest = recipe("test-system").splitlines()[-1]
     assert '-m "not long and not thorough"' in sampled
-    assert '-m "not long and (thorough or hypothesis)"' in rest
+    assert '-m "not long and (thorough or hypothesis or frames)"' in rest
     assert folders_of(rest) == folders_of(sampled)
 
 

@@ -12,10 +12,15 @@ import pytest
 from hypothesis import settings
 
 
+def is_sample() -> bool:
+    """Whether this is a run of `make test`."""
+    return settings.get_current_profile_name() == "sample"
+
+
 def bank(quick: Iterable[Any], rest: Iterable[Any]) -> list[Any]:
     """Parameters of a test, with `rest` for `make long`. A tuple is the values of several arguments."""
     quick = list(quick)
-    if quick and settings.get_current_profile_name() == "sample":
+    if quick and is_sample():
         # each worker would collect thousands of tests only to deselect them
         return quick
     return [*quick, *_marked(rest, pytest.mark.long)]
@@ -28,10 +33,9 @@ def sample(quick: Iterable[Any], rest: Iterable[Any]) -> list[Any]:
 
 def examples(usual: int, full: int | None = None) -> int:
     """`max_examples` of a property test: `full` in `make long`, and a fifth of `usual` in `make test`."""
-    profile = settings.get_current_profile_name()
-    if profile == "sample":
+    if is_sample():
         return max(2, usual // 5)
-    if profile == "new" and full is not None:
+    if settings.get_current_profile_name() == "new" and full is not None:
         return full
     return usual
 
