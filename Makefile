@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench docs browser pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench docs browser interop-tools pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -70,9 +70,11 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 	@contrib/dev/prepare-machine chromium
 	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
 
-test-interop: $(VENV)/.test $(if $(SHORT),,browser)  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
+interop-tools: browser
 	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql)
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
+
+test-interop: interop-tools  ## against other people's programs, which it installs; SHORT=1: the selection for CI
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 
 test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed version of every dependency
@@ -94,8 +96,9 @@ test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Pyth
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
 # the parts of `make long`, quick ones first; each takes less than an hour on 2 cores
-PARTS := consensus bugs units agents clusters gossip
+PARTS := consensus bugs units agents clusters gossip interop
 part.consensus := tests/unit/consensus tests/system/consensus
+part.interop := -n 0 tests/interop
 part.bugs := tests/meta
 part.gossip := tests/unit/gossip tests/system/gossip
 part.clusters := tests/sim $(wildcard tests/system/test_simulated_*.py)
@@ -103,11 +106,11 @@ elsewhere := $(addprefix --ignore=,$(part.consensus) $(part.gossip) $(part.clust
 part.units := tests/unit tests/house $(elsewhere)
 part.agents := tests/system tests/stories tests/released $(elsewhere)
 
-long: $(VENV)/.dev  ## every test with its full bank of seeds, about 75 minutes on 2 cores; PART=name for one part
+long: $(VENV)/.dev $(if $(filter interop,$(or $(PART),$(PARTS))),interop-tools)  ## every test with its full bank of seeds, over 75 minutes on 2 cores; PART=name for one part
 	$(if $(filter-out $(PARTS),$(PART)),$(error there is no part "$(PART)": choose one of $(PARTS)))
 	@contrib/dev/prepare-machine
 	@failed=; $(foreach part,$(or $(PART),$(PARTS)),echo "part $(part)"; \
-		$(PYTEST) --timeout 3600 --hypothesis-profile new $(part.$(part)) || failed="$$failed $(part)";) \
+		ENCAMP_TEST_CACHE="$(CACHE)" $(PYTEST) --timeout 3600 --hypothesis-profile new $(part.$(part)) || failed="$$failed $(part)";) \
 		[ -z "$$failed" ] || { echo "failed parts:$$failed"; exit 1; }
 
 check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the house; changes nothing

@@ -10,6 +10,7 @@ import psutil
 import pytest
 
 from tests.support.agent_fixtures import make_agent, private_runtime_directory
+from tests.support.browser import chromium
 from tests.support.harness import wait_for
 from tests.support.own_network import own_network
 
@@ -93,3 +94,23 @@ def start(tmp_path):
             return Program(process, log)
 
         yield start
+
+
+@pytest.fixture
+def page(loopback_only):
+    """A tab. The test fails if a script throws, opens an alert, or violates the content security policy."""
+    from playwright.sync_api import expect
+
+    expect.set_options(timeout=30_000)
+    problems = []
+    with chromium() as browser:
+        page = browser.new_page()
+        page.on("pageerror", lambda error: problems.append(error.stack))
+        page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
+        page.on(
+            "console",
+            lambda said: re.search("Security Policy|Trusted", said.text) and problems.append(said.text),
+        )
+        page.expect = expect
+        yield page
+    assert not problems

@@ -15,7 +15,6 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from tests.support import loginkit
 from tests.support.agent_fixtures import BOTH_ROLES
-from tests.support.browser import chromium
 from tests.support.harness import wait_for
 from tests.support.jobs import service
 from tests.support.webkit import Web, serving
@@ -55,26 +54,6 @@ def job(name, script=WORKS, *, top="", group="", group_name="app"):
   }}
 }}
 """
-
-
-@pytest.fixture
-def page(loopback_only):
-    """A tab. The test fails if a script throws, opens an alert, or violates the content security policy."""
-    from playwright.sync_api import expect
-
-    expect.set_options(timeout=30_000)
-    problems = []
-    with chromium() as browser:
-        page = browser.new_page()
-        page.on("pageerror", lambda error: problems.append(error.stack))
-        page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
-        page.on(
-            "console",
-            lambda said: re.search("Security Policy|Trusted", said.text) and problems.append(said.text),
-        )
-        page.expect = expect
-        yield page
-    assert not problems
 
 
 def admin(agent, *words, stdin=None):

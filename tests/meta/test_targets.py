@@ -67,7 +67,7 @@ def test_every_test_file_is_in_exactly_one_part_of_make_long():
         named = [word for word in words if word.startswith("tests/")]
         ignored = [word.removeprefix("--ignore=") for word in words if word.startswith("--ignore=")]
         runs.update(files_below(named) - files_below(ignored))
-    assert runs == Counter(files_below(["tests"]) - files_below(["tests/interop"]))
+    assert runs == Counter(files_below(["tests"]))
 
 
 def test_a_part_of_make_long_runs_alone():
