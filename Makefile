@@ -116,6 +116,7 @@ long: $(VENV)/.dev $(if $(filter interop,$(or $(PART),$(PARTS))),interop-tools) 
 check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the house; changes nothing
 	@$(BIN)/ruff format --check $(SOURCES) tests contrib
 	@$(BIN)/ruff check $(SOURCES) tests contrib
+	@contrib/dev/lint-scripts
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports setup.cfg
 	@$(BIN)/python -m pytest -q tests/house

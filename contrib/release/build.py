@@ -73,7 +73,17 @@ def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     conda, tree = work / "conda", work / "tree"
     # solved again for each build, so that a release has the latest security fixes
     _run(
-        *("micromamba", "create", "-y", "-p", conda, "--override-channels", "-c", "conda-forge", *BUNDLED),
+        *(
+            "micromamba",
+            "create",
+            "-y",
+            "-p",
+            str(conda),
+            "--override-channels",
+            "-c",
+            "conda-forge",
+            *BUNDLED,
+        ),
         CONDA_OVERRIDE_GLIBC=f"2.{GLIBC}",
     )
     _copy_environment(conda, tree)
