@@ -175,15 +175,15 @@ def test_a_task_that_was_reaped_before_we_looked(
 
 
 AGENT = """
-import asyncio, sys
+import asyncio, sys, msgspec
 from pathlib import Path
 from plugins.supervisor.client import SupervisorClient
-from tests.support.supervisorkit import spec_of
+from plugins.supervisor.types import ProcessSpec
 
 async def main():
     root = Path(sys.argv[1])
     client = await SupervisorClient.ensure(root / "sup")
-    await client.start(spec_of(root, "w", sys.argv[2]))
+    await client.start(msgspec.json.decode(Path(sys.argv[2]).read_bytes(), type=ProcessSpec))
     print(client.pid, flush=True)
     await asyncio.Event().wait()
 
@@ -202,7 +202,6 @@ import os, subprocess, sys, signal
 from plugins.syscalls import become_subreaper
 become_subreaper()
 agent = subprocess.Popen([sys.executable, "-c", *sys.argv[1:]])
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 print(agent.pid, flush=True)
 while True:
     try:
@@ -221,17 +220,26 @@ async def agent_below_init(root, script):
         INIT,
         AGENT,
         str(root),
-        script,
+        spec_file(root, script),
         cwd=ROOT_DIR,
         stdout=asyncio.subprocess.PIPE,
         env={**os.environ, "PYTHONPATH": ROOT_DIR + ":" + os.environ.get("PYTHONPATH", "")},
+        start_new_session=True,
     )
     try:
-        pids = [int(await asyncio.wait_for(init.stdout.readline(), 20)) for _ in range(2)]
+        pids = [int(await asyncio.wait_for(init.stdout.readline(), 120)) for _ in range(2)]
         yield tuple(pids)
     finally:
-        init.terminate()
+        # the agent too: `wait` would not return while it has the pipe open
+        os.killpg(init.pid, signal.SIGKILL)
         await init.wait()
+
+
+def spec_file(root, script):
+    """The task of an AGENT, which would otherwise have to import pytest and the tests' helpers."""
+    path = root / "task.json"
+    path.write_bytes(msgspec.json.encode(spec_of(root, "w", script)))
+    return path
 
 
 async def start_agent(root, script):
@@ -240,12 +248,12 @@ async def start_agent(root, script):
         "-c",
         AGENT,
         str(root),
-        script,
+        spec_file(root, script),
         cwd=ROOT_DIR,
         stdout=asyncio.subprocess.PIPE,
         env={**os.environ, "PYTHONPATH": ROOT_DIR + ":" + os.environ.get("PYTHONPATH", "")},
     )
-    return agent, int(await asyncio.wait_for(agent.stdout.readline(), 20))
+    return agent, int(await asyncio.wait_for(agent.stdout.readline(), 120))
 
 
 async def kill_agent(agent):
@@ -421,13 +429,14 @@ async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
 
 
 async def test_a_frozen_supervisor_at_start_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr("plugins.supervisor.keeper.CONNECT_S", 0.5)
     async with supervised(tmp_path) as client:
+        monkeypatch.setattr("plugins.supervisor.keeper.CONNECT_S", 0.5)
         os.kill(client.pid, signal.SIGSTOP)
         try:
             with pytest.raises(SupervisorUnavailable, match=f"pid {client.pid}.*stopped"):
                 await SupervisorClient.ensure(tmp_path / "sup")
         finally:
+            monkeypatch.undo()
             os.kill(client.pid, signal.SIGCONT)
 
 

@@ -255,9 +255,20 @@ async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
         await client.close()
 
 
-async def test_a_server_that_comes_back_is_found_and_told(cluster: ClusterSecrets) -> None:
+@pytest.fixture
+def reserved_address() -> Iterator[str]:
+    """An address whose port the kernel gives to no other process, even while no server listens there."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        yield f"tcp://127.0.0.1:{holder.getsockname()[1]}"
+
+
+async def test_a_server_that_comes_back_is_found_and_told(
+    cluster: ClusterSecrets, reserved_address: str
+) -> None:
     told = asyncio.Queue[None]()
-    async with serving(cluster) as server:
+    async with serving(cluster, where=reserved_address) as server:
         address = server.listener.address
         client = Client(
             parse_address(address), credentials=cluster.credentials, on_connect=lambda: told.put_nowait(None)
@@ -472,7 +483,7 @@ async def test_who_has_proved_nothing_cannot_make_us_keep_megabytes(cluster: Clu
 
 
 async def test_a_handshake_that_is_never_finished_is_ended(cluster: ClusterSecrets, monkeypatch) -> None:
-    monkeypatch.setattr(preauth_limit, "HANDSHAKE_S", 0.5)
+    monkeypatch.setattr(preauth_limit, "HANDSHAKE_S", 2.0)
 
     def wait_until_cut(address: str) -> None:
         with greeted(address) as connection:
