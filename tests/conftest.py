@@ -10,10 +10,12 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from _pytest.runner import runtestprotocol
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from tests import ROOT
+from tests.support.banks import is_sample
 
 #: the folders of tests, each with the target of the Makefile that runs it.
 TARGETS = {
@@ -86,6 +88,16 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     item.add_marker(_folder(item))
     if item.get_closest_marker("sampled") and any(item.callspec.indices.values()):
         item.add_marker("thorough")
+
+
+def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+    """In `make test`, report no setup or teardown that passed. Sending reports costs more than many tests do."""
+    if not is_sample():
+        return None
+    for report in runtestprotocol(item, log=False, nextitem=nextitem):
+        if report.when == "call" or not report.passed:
+            item.ihook.pytest_runtest_logreport(report=report)
+    return True
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
