@@ -22,9 +22,10 @@ help:  ## what can be made
 
 $(BIN)/python:
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "encamp needs Python 3.11 or newer; this is " + sys.version.split()[0] + ": make PYTHON=/path/to/python3.11 ...")'
-	@$(PYTHON) -m venv $(VENV)
-	@# the pip that comes with Python 3.11 takes more than twice as long to choose the packages
-	@$(INSTALL) 'pip>=25.1'
+	@$(PYTHON) -m venv --without-pip $(VENV)
+	@# the pip that comes with Python 3.11 is slow to install and to choose packages; it is used only if there is no other
+	@$(PYTHON) -m pip --python $(VENV) install --quiet --disable-pip-version-check --no-compile 'pip>=25.1' 2>/dev/null \
+		|| { $(PYTHON) -m venv $(VENV) && $(INSTALL) 'pip>=25.1'; }
 
 $(VENV)/.base: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp into $(VENV) ..."

@@ -51,8 +51,10 @@ def processes_of(root: Path) -> list[int]:
     """Every living process that belongs to the supervisor of ROOT/sup, it included."""
     marks = (str(root / "sup").encode(), cgroup_parent_of(root / "sup").encode())
     found = []
+    own = read_stat(os.getpid())
     for info in all_stats():
-        if info.pid == os.getpid() or info.state in "ZX":
+        # a process that is older than this one cannot belong to one of its tests
+        if info.pid == own.pid or info.start < own.start or info.state in "ZX":
             continue
         with contextlib.suppress(OSError):
             text = b"".join(
