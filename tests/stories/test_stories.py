@@ -49,6 +49,7 @@ def listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@pytest.mark.thorough
 def test_a_dev_agent_leaves_nothing_behind(make_agent: AgentFactory) -> None:
     agent = make_agent().start()
     agent.run("job", "run", agent.job(service("sleeper", count=2)))

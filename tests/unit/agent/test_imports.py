@@ -19,6 +19,7 @@ def test_a_role_does_not_load_the_other(role: str, unwanted: set[str]) -> None:
     assert not unwanted & set(done.stdout.split())
 
 
+@pytest.mark.thorough
 def test_the_http_process_loads_large_libraries_only_for_the_routes_that_need_them() -> None:
     code = "import sys, daemon.http.__main__, daemon.http.routes as r; r.all_routes(); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

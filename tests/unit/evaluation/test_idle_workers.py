@@ -30,6 +30,7 @@ async def test_a_job_is_placed_after_the_worker_was_idle(kit: Kit) -> None:
     assert evaluation.placed and list(pool.workers) == ["worker-1"] and pool.replaced == 0
 
 
+@pytest.mark.thorough
 async def test_a_worker_that_is_killed_while_it_has_no_process_is_replaced(kit: Kit) -> None:
     registered = await kit.run(make_job("second"))
     kit.server.workers.kill("worker-1")

@@ -135,7 +135,7 @@ def served(tmp_path):
 @pytest.mark.parametrize(
     ("login", "in_url"), [("me:hunter2 /$'", "me:hunter2%20%2F$'"), ("hunter2:", "hunter2")]
 )
-@pytest.mark.sampled
+@pytest.mark.thorough
 def test_a_password_opens_nested_submodules_and_is_written_nowhere(here, served, login, in_url):
     repository(served / "leaf")
     with_submodule(served / "inner", "a leaf", "../leaf", served / "leaf")
@@ -147,6 +147,7 @@ def test_a_password_opens_nested_submodules_and_is_written_nowhere(here, served,
     assert files_with(here, b"hunter2") == []
 
 
+@pytest.mark.thorough
 def test_a_password_is_not_given_to_the_host_of_a_submodule(here, served):
     with git_server(served, "me:hunter2") as web, git_server(served, "me:hunter2") as other:
         with_submodule(served / "repo", "part", f"{other.url}/inner", served / "inner")
@@ -173,7 +174,7 @@ def test_a_submodule_cannot_reach_what_the_job_cannot(here, served, url, facts, 
 
 
 @pytest.mark.parametrize("scheme", ["http", "ssh"])
-@pytest.mark.sampled
+@pytest.mark.thorough
 def test_a_submodule_over_ssh_is_fetched_from_its_own_host(here, served, scheme):
     with_submodule(served / "repo", "part", f"git@127.0.0.2:{served}/inner", served / "inner")
     with git_server(served) as web:

@@ -160,6 +160,7 @@ async def test_programs_find_the_keys_that_check_tokens(site):
     assert key["kid"] == site.kit.server.context.state.variables.root_keys[0].id
 
 
+@pytest.mark.thorough
 async def test_the_discovery_document_names_the_issuer_of_the_tasks(site):
     kit, path = site.kit, "/.well-known/openid-configuration"
     status, _, body = await site.get(path)
@@ -192,6 +193,7 @@ async def test_what_it_does_not_answer(site):
     assert status == 403 and "IP address" in body
 
 
+@pytest.mark.thorough
 async def test_a_process_that_dies_is_replaced(site, monkeypatch):
     monkeypatch.setattr("daemon.aio.activation._AGAIN_S", 0.0)
     assert site.door._process is None, "nobody has asked yet"
@@ -207,6 +209,7 @@ async def test_a_process_that_dies_is_replaced(site, monkeypatch):
             await asyncio.sleep(0.05)
 
 
+@pytest.mark.thorough
 async def test_a_process_that_could_not_be_started_is_started_later(site, monkeypatch):
     monkeypatch.setattr("daemon.aio.activation._AGAIN_S", 0.0)
     start = asyncio.create_subprocess_exec
@@ -245,6 +248,7 @@ def test_the_api_may_be_switched_off():
     assert AgentConfig(http=HttpSettings(enabled=False)).http_address == "127.0.0.1"
 
 
+@pytest.mark.thorough
 async def test_a_local_proxy_may_offer_the_public_keys_but_opens_nothing_else(site):
     far = {"X-Forwarded-For": "127.0.0.1, 192.0.2.9, 127.0.0.1"}
     assert (await site.get("/.well-known/jwks.json", **far))[0] == 200
@@ -253,6 +257,7 @@ async def test_a_local_proxy_may_offer_the_public_keys_but_opens_nothing_else(si
     assert (await site.get("/v1/services", **{"X-Forwarded-For": "::1"}))[0] == 200
 
 
+@pytest.mark.thorough
 async def test_a_huge_number_in_choose_is_the_fault_of_the_client(site):
     assert (await site.get(f"/v1/service/web?choose={5000 * '9'}|key"))[0] == 400
 
@@ -293,6 +298,7 @@ async def test_the_socket_of_the_http_process_has_only_the_rights_of_its_routes(
         await client.close()
 
 
+@pytest.mark.thorough
 async def test_an_agent_that_stops_answers_waiting_requests_and_logs_nothing(site, capfd):
     with (
         closing(http.client.HTTPConnection("127.0.0.1", site.door.port, timeout=30)) as query,
@@ -307,6 +313,7 @@ async def test_an_agent_that_stops_answers_waiting_requests_and_logs_nothing(sit
     assert "ERROR" not in capfd.readouterr().err
 
 
+@pytest.mark.thorough
 async def test_the_api_listens_on_loopback_as_well_if_that_is_set(site, tmp_path):
     door = HttpListener(
         AgentConfig(ports=Ports(http=0), http=HttpSettings(address="127.0.0.2", loopback=True))

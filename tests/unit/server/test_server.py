@@ -289,6 +289,7 @@ async def test_a_killed_worker_is_replaced_and_its_evaluation_done(real_kit: Kit
 
 
 @pytest.mark.real_time
+@pytest.mark.thorough
 async def test_small_evaluations_travel_together_and_after_a_death_apart(real_kit: Kit) -> None:
     kit = real_kit
     await kit.node()
@@ -346,6 +347,7 @@ async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
 
 
 @pytest.mark.real_time
+@pytest.mark.thorough
 async def test_a_hanging_worker_is_killed_and_its_evaluation_done(real_kit: Kit) -> None:
     kit = real_kit
     await kit.node()

@@ -128,6 +128,7 @@ def picture(state: State) -> list[bytes]:
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 60))
 @example(seed=80529, steps=46)  # several deployments of one job from one entry: whichever is under way counts
 @example(seed=77516, steps=58)  # a blocked deployment is still active
+@pytest.mark.thorough
 def test_against_a_slow_twin(seed, steps):
     state, twin = State(), SlowTwin()
     commands = Commands(seed, state)

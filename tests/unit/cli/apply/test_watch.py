@@ -114,6 +114,7 @@ def test_a_bad_commit_is_reported_and_the_next_one_applied(repository, regions, 
     assert "is applied" in poll() and regions.job("web")
 
 
+@pytest.mark.thorough
 def test_healing_undoes_changes_by_hand_except_counts_that_the_file_leaves_open(repository, regions, encamp):
     poll, fixed = repository.watcher(heals=True), job_text("fixed").replace('"g" {', '"g" {\ncount = 1')
     repository.commit({"a/open.hcl": job_text("open"), "a/fixed.hcl": fixed, "a/compose.yaml": SERVICE})
@@ -147,6 +148,7 @@ def test_healing_leaves_an_automatic_revert_until_the_next_commit(repository, re
     assert "Healing" in poll()
 
 
+@pytest.mark.thorough
 def test_healing_repeats_no_batch_job_and_keeps_a_removal_due(repository, regions, encamp):
     poll = repository.watcher(heals=True)
     repository.commit(

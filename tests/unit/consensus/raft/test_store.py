@@ -52,6 +52,7 @@ def mirrored(request, tmp_path, monkeypatch):
         store.close()
 
 
+@pytest.mark.sampled
 def test_a_store_takes_what_the_core_gives(mirrored, monkeypatch):
     # a snapshot of another server needs more than `append`, which the shell will do
     monkeypatch.setattr(world.Host, "snapshot", lambda self, keep: None)

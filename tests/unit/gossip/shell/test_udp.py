@@ -295,6 +295,7 @@ async def test_members_meet_in_memory_too(members: list[Gossip]) -> None:
 # ---- processes
 
 
+@pytest.mark.thorough
 def test_the_command_says_what_is_wrong(tmp_path: Path) -> None:
     for arguments, text in (
         (["--name", "a b", "--bind", "127.0.0.1:0"], "name must be"),

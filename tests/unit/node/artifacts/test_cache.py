@@ -25,6 +25,7 @@ def web():
         yield web
 
 
+@pytest.mark.thorough
 async def test_tasks_that_start_together_download_a_file_once(tmp_path, web):
     with a_node(tmp_path) as node:
         places = [node.place(str(at)) for at in range(6)]
@@ -50,6 +51,7 @@ async def test_a_damaged_file_in_the_cache_is_downloaded_again(tmp_path, web):
         assert not kept.exists()
 
 
+@pytest.mark.thorough
 async def test_a_commit_is_there_when_its_server_is_gone(tmp_path):
     commit = repository(tmp_path / "git/repo")
     with a_node(tmp_path) as node:

@@ -122,6 +122,7 @@ async def test_a_file_with_the_right_checksum_appears(place, web, kind):
     assert place.names() == ["app.txt"]
 
 
+@pytest.mark.thorough
 async def test_a_checksum_may_stand_in_the_url_or_in_a_file_of_the_server(place, web):
     value = hashlib.sha256(b"hello").hexdigest()
     web.pages["/SUMS"] = f"{'1' * 64}  other.txt\n{value} *app.txt\n".encode()
@@ -155,6 +156,7 @@ async def test_git_clones_into_local_and_into_a_folder_of_its_own(place, tmp_pat
     assert (place.task / "local/file").stat().st_uid == os.geteuid()
 
 
+@pytest.mark.thorough
 async def test_git_gives_one_folder_or_one_file_of_a_repository(place, tmp_path):
     repository(tmp_path / "git/repo")
     with git_server(tmp_path / "git") as web:
@@ -195,6 +197,7 @@ async def test_files_of_the_node_are_no_artifacts(place):
         assert "files of the node cannot be artifacts" in await trouble(place, Artifact(source=source))
 
 
+@pytest.mark.thorough
 async def test_a_destination_is_below_the_task_or_in_the_shared_folder(place, web):
     url = f"{web.url}/app.txt"
     on_host = Capabilities(fs_isolation="none")

@@ -54,6 +54,7 @@ async def trouble(place, source, **facts):
     return str(caught.value)
 
 
+@pytest.mark.thorough
 async def test_archives_that_unfold_to_more_than_allowed_are_given_up(place, web):
     zipped = io.BytesIO()
     with zipfile.ZipFile(zipped, "w", zipfile.ZIP_DEFLATED) as archive:
@@ -107,6 +108,7 @@ async def test_nothing_in_an_archive_leads_out_of_it(place, web, members, why):
     assert why in await trouble(place, f"{web.url}/a.tgz")
 
 
+@pytest.mark.thorough
 async def test_a_job_may_allow_external_links_where_its_task_could_create_them(place, web, tmp_path):
     web.pages["/a.tgz"] = tarball(("bin/python", "-> /usr/bin/python3"), ("data", f"-> {tmp_path}"))
     web.pages["/b.tgz"] = tarball(("data/planted", b"x"))
@@ -165,6 +167,7 @@ def test_a_second_name_for_a_file_of_somebody_else_is_no_result(tmp_path):
         Inspection(os.geteuid() + 1, (0, 0)).settle(folder)
 
 
+@pytest.mark.thorough
 async def test_damaged_and_wrong_archives_say_so(place, web):
     web.pages["/a.tgz"] = web.pages["/a.zip"] = b"<html>please log in</html>"
     web.pages["/cut.tgz"] = tarball(("a", os.urandom(9000)))[:5000]
@@ -212,6 +215,7 @@ async def test_a_download_has_no_rights_and_no_secrets_and_ends_with_its_task(pl
     assert downloads() == [] and os.listdir(place.task / "private") == []
 
 
+@pytest.mark.thorough
 async def test_a_server_that_is_gone_or_hangs_up_is_named(place, web):
     web.pages["/half"] = Answer(b"half", headers={"Content-Length": "100"})
     assert "/half is not complete: 4 of 100 bytes" in await trouble(place, f"{web.url}/half")

@@ -131,6 +131,7 @@ def hosts(tmp_path):
             each.close()
 
 
+@pytest.mark.thorough
 def test_a_removed_plugin_is_remembered_while_its_tasks_need_it(hosts, tmp_path):
     first = hosts()
     assert first.open({"plain": PLAIN})["plain"].description.drivers[0].name == "plain"

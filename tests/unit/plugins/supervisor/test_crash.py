@@ -338,6 +338,7 @@ async def test_both_killed_is_said(tmp_path, witness):
             )
 
 
+@pytest.mark.thorough
 async def test_ended_while_both_were_dead(tmp_path):
     async with agent_below_init(tmp_path, "sleep 1000") as pids:
         await kill_both(*pids, witness=True)
@@ -377,6 +378,7 @@ async def test_a_moved_directory_leaves_nothing_running(tmp_path, cgroup):
     await neighbour.shutdown(force=True)
 
 
+@pytest.mark.thorough
 async def test_upgrade_in_place_keeps_everything(tmp_path):
     async with supervised(tmp_path) as client:
         count = 300_000

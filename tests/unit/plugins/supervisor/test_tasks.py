@@ -27,7 +27,6 @@ from plugins.supervisor.records import Records
 from plugins.supervisor.streams import run_command
 from plugins.supervisor.task import Task
 from plugins.supervisor.types import CommandSpec, LogTarget, StartFailed
-from tests.support.banks import sample
 from tests.support.supervisorkit import (
     cgroups_of,
     descriptors,
@@ -214,9 +213,10 @@ async def test_a_forking_storm_is_stopped(tmp_path, cgroup):
         await eventually(lambda: only_supervisor(tmp_path, client), "all are gone")
 
 
-@pytest.mark.parametrize("count", sample([101], [230]))
-async def test_many_tasks_and_pages(tmp_path, count):
+@pytest.mark.thorough
+async def test_many_tasks_and_pages(tmp_path):
     async with supervised(tmp_path) as client:
+        count = 230
         specs = [spec_of(tmp_path, f"job/{number:03}", f"exit {number % 5}") for number in range(count)]
         await asyncio.gather(*(client.start(spec) for spec in specs))
         results = await asyncio.gather(*(client.wait(spec.id) for spec in specs))
@@ -226,6 +226,7 @@ async def test_many_tasks_and_pages(tmp_path, count):
         assert await client.list() == []
 
 
+@pytest.mark.thorough
 async def test_descriptors_do_not_leak(tmp_path):
     async with supervised(tmp_path) as client:
 

@@ -498,6 +498,7 @@ async def test_a_handshake_that_is_never_finished_is_ended(cluster: ClusterSecre
         assert client.connections == 1, "a finished handshake has no time limit"
 
 
+@pytest.mark.thorough
 async def test_a_friend_may_send_much_at_once(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:

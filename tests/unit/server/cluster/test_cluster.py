@@ -148,6 +148,7 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
 
 
 @pytest.mark.real_time
+@pytest.mark.thorough
 async def test_workers_of_those_who_follow_evaluate_for_the_leader(network: Network) -> None:
     network.workers = WorkerProcesses
     hosts = await network.three()

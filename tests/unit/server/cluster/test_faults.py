@@ -85,6 +85,7 @@ async def test_a_server_removed_while_it_was_away_is_told_and_returns_as_a_new_o
     await until("its vote", lambda: away.id in voters(leader) and len(voters(leader)) == 3)
 
 
+@pytest.mark.thorough
 async def test_no_write_is_lost_when_leadership_is_handed_over_under_load(
     network: Network, tmp_path: Path
 ) -> None:

@@ -111,6 +111,7 @@ async def test_a_job_that_is_read_and_sent_back_is_unchanged(kit, http, drops_ow
     assert stored.version == 0 and stored.task_groups[0].tasks[0].log_config == LogRotation(quote=False)
 
 
+@pytest.mark.thorough
 def test_every_accepted_job_file_survives_each_json_form():
     checked = 0
     for result in map(parse_case, case_files("good")):

@@ -23,6 +23,7 @@ def events(server, alloc, kind):
     return [event.display_message for event in state.events if event.type == kind] if state else []
 
 
+@pytest.mark.thorough
 async def test_a_server_that_fails_once_costs_one_restart_and_its_delay(tmp_path, web):
     answers = [Answer(b"", 500), Answer(b"good")]
     web.pages["/flaky"] = lambda _: answers.pop(0)

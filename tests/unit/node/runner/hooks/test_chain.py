@@ -135,6 +135,7 @@ async def test_what_a_hook_delivers_reaches_the_driver_and_is_redacted(tmp_path)
         assert await until(lambda: events(server, alloc, EventType.DRIVER_FAILURE)) == ["bad [secret]"]
 
 
+@pytest.mark.thorough
 def test_the_node_imports_no_task_hook_and_no_template_engine_in_advance():
     code = "import sys, daemon.node.agent; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True, cwd=ROOT).split()
