@@ -99,8 +99,10 @@ async def test_an_error_arrives_as_its_class(client: Client) -> None:
 
 
 async def test_a_deadline_ends_the_call_on_both_sides(world: World, client: Client) -> None:
+    # a deadline that passes before the connection exists is another error
+    await client.call(api.STATUS_LEADER, api.Query())
     with pytest.raises(DeadlineExceeded, match=r"Agent\.Self"):
-        await client.call(api.AGENT_SELF, api.Query(), timeout_s=0.05)
+        await client.call(api.AGENT_SELF, api.Query(), timeout_s=1)
     await asyncio.wait_for(world.cancelled.wait(), 5)
 
 
