@@ -7,6 +7,7 @@ import re
 from contextlib import asynccontextmanager, suppress
 from unittest import mock
 
+from textual._context import visible_screen_stack
 from textual.events import Key
 from textual.keys import _character_to_key
 from textual.worker import WorkerCancelled
@@ -17,6 +18,8 @@ from tui.dialogs import Confirm
 
 def seen(app):
     """The lines of the terminal."""
+    # the pages that show behind a dialog
+    visible_screen_stack.set(app._background_screens)
     strips = app.screen._compositor.render_strips()
     return "\n".join("".join(segment.text for segment in strip).rstrip() for strip in strips)
 

@@ -15,8 +15,12 @@ def pytest_itemcollected(item):
     item.add_marker("frames")
 
 
+def _skip_frame(compositor, **options):
+    compositor._dirty_regions.clear()
+
+
 @pytest.fixture(autouse=True)
 def skip_unseen_frames(monkeypatch):
     """In `make test`, the screen is drawn only when a test reads it. The other frames take 40% of the time."""
     if is_sample():
-        monkeypatch.setattr(Compositor, "render_update", lambda self, **options: self._dirty_regions.clear())
+        monkeypatch.setattr(Compositor, "render_update", _skip_frame)
