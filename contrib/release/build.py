@@ -72,20 +72,8 @@ def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
         raise SystemExit("micromamba is missing; install it (https://mamba.readthedocs.io) and try again")
     conda, tree = work / "conda", work / "tree"
     # solved again for each build, so that a release has the latest security fixes
-    _run(
-        *(
-            "micromamba",
-            "create",
-            "-y",
-            "-p",
-            str(conda),
-            "--override-channels",
-            "-c",
-            "conda-forge",
-            *BUNDLED,
-        ),
-        CONDA_OVERRIDE_GLIBC=f"2.{GLIBC}",
-    )
+    create = ("micromamba", "create", "-y", "-p", str(conda), "--override-channels", "-c", "conda-forge")
+    _run(*create, *BUNDLED, CONDA_OVERRIDE_GLIBC=f"2.{GLIBC}")
     _copy_environment(conda, tree)
     site = next(tree.glob("lib/python3.??/site-packages"))
     pip, wanted = (conda / "bin/python", "-I", *_PIP), (f"{wheel}[nvidia]", "--find-links", cache / "wheels")

@@ -27,7 +27,7 @@ def bank(quick: Iterable[Any], rest: Iterable[Any]) -> list[Any]:
 
 
 def sample(quick: Iterable[Any], rest: Iterable[Any]) -> list[Any]:
-    """The same, with `rest` for `make test-system`. The result can be the `quick` part of a bank."""
+    """Parameters of a test, with `rest` for `make test-system`. The result can be the `quick` part of a bank."""
     return [*quick, *_marked(rest, pytest.mark.thorough)]
 
 

@@ -48,12 +48,14 @@ PAGES = {
     "tasks": ("3", "t"),
     "variable": ("v", "enter", "j", "enter"),
 }
+#: the pages that one key opens.
+_NEAR = [name for name, keys in PAGES.items() if len(keys) <= 1]
 #: a longer way starts at the page of its first key, which saves drawing the overview.
 FIRST_PAGES = {"2": "jobs", "3": "allocs", "4": "nodes", "6": "evals", "7": "deployments", "8": "servers"}
 
 
 @pytest.mark.parametrize(("columns", "lines"), sample([(80, 24)], [(120, 40)]))
-@pytest.mark.parametrize("name", PAGES)
+@pytest.mark.parametrize("name", sample(_NEAR, [name for name in PAGES if name not in _NEAR]))
 async def test_a_page_looks_as_it_did(name, columns, lines):
     first, keys = "overview", PAGES[name]
     if len(keys) > 1 and keys[0] in FIRST_PAGES:
