@@ -7,6 +7,7 @@ import pytest
 from tests.sim.bugs import BUGS
 from tests.sim.plan import PLANS
 from tests.sim.run import run_seed
+from tests.sim.verdict import unknown_violations
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -27,14 +28,15 @@ QUICKLY_CAUGHT = (
     "stay longer with each server that fails",
     "stay with a server that hangs",
     "take the first page for all of the data",
+    "move without the last copy",
 )
 
 
 def caught_by(name):
     bug = BUGS[name]
-    for seed in range(bug.seeds):
+    for seed in range(bug.first_seed, bug.first_seed + bug.seeds):
         report = run_seed(seed, PLANS[bug.plan], bug=name)
-        if any(bug.says in violation for violation in report.violations):
+        if any(bug.says in violation for violation in unknown_violations(report)):
             return seed
     return None
 

@@ -1,4 +1,7 @@
-"""`make sim SEED=n`: one seed with its story. `make soak`: new seeds for as long as asked. Exits 1 on a violation."""
+"""`make sim SEED=n`: one seed with its story. `make soak`: new seeds for as long as asked.
+
+Exits 1 on a violation that is not a known failure.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,12 @@ import argparse
 import random
 import sys
 import time
+from collections import Counter
 
 from tests.sim.bugs import BUGS
 from tests.sim.plan import PLANS
 from tests.sim.run import run_seed
+from tests.sim.verdict import known_faults, unknown_violations, verdict
 
 
 def main():
@@ -27,34 +32,27 @@ def main():
         print(line)
     print(verdict(report))
     print(report.digest)
-    return 1 if report.violations else 0
+    return 1 if unknown_violations(report) else 0
 
 
 def soak(options):
     """Try seeds that nobody has tried, and name those that fail."""
     until = time.monotonic() + 60 * options.minutes
     failed = count = 0
+    seeds_by_fault = Counter()
     while time.monotonic() < until:
         seed = random.SystemRandom().randrange(10**6, 10**9)
         report = run_seed(seed, PLANS[options.plan], bug=options.bug)
         count += 1
-        failed += bool(report.violations)
-        if report.violations or not options.quiet:
+        has_failed = bool(unknown_violations(report))
+        failed += has_failed
+        seeds_by_fault.update(known_faults(report))
+        if has_failed or not options.quiet:
             print(verdict(report), flush=True)
+    for fault, seeds in seeds_by_fault.most_common():
+        print(f"known, in {seeds} seeds: {fault}")
     print(f"{count} seeds, {failed} failed")
     return 1 if failed else 0
-
-
-def verdict(report):
-    """One line, or one more for each broken rule."""
-    facts = (
-        f"seed {report.seed}: {report.virtual_s:.0f} virtual seconds, {report.entries} entries, {report.operations} "
-        f"operations, {report.faults} faults"
-    )
-    if not report.violations:
-        return f"{facts}: nothing is wrong"
-    words = "\n".join(f"  {violation}" for violation in report.violations)
-    return f"{facts}: {len(report.violations)} rules broken\n{words}"
 
 
 if __name__ == "__main__":

@@ -50,7 +50,7 @@ def autoscaling(cluster):
             [] if job.task_groups[0].count == 2 or rollout.status == "failed" else ["wave is not scaled down"]
         )
 
-    world.cpu_percent, cluster.unreported = cpu_percent, unsettled
+    world.cpu_percent, cluster.unsettled = cpu_percent, unsettled
     world.at(3.0, submit, "steady", 5, "first")
     world.at(3.0, submit, "wave", 3, "first")
     world.at(random.uniform(20.0, end_s), submit, "wave", 3, "second")

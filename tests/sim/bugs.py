@@ -3,7 +3,7 @@
 Those of the consensus core (a forgotten vote and its like) are caught by the core's own simulation, in
 tests/unit/consensus/raft.
 
-`seeds`: so many of its plan, from 0 on, are enough for at least one to fail.
+`seeds`: so many of its plan, from `first_seed` on, are enough for at least one to fail.
 """
 
 from __future__ import annotations
@@ -23,26 +23,32 @@ from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import deltas, view
 from daemon.model.plan import PlanResult
+from daemon.model.volume import Step
 from daemon.node import allocations
 from daemon.node.migration import Migration
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
+from daemon.node.volumes.steps import Steps
 from daemon.rpc.failover import Failover
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.reconcile.decision import GroupDecision
+from daemon.server.alerts import conditions
 from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.endpoints import heartbeat as heartbeat_endpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
+from daemon.server.ingress import routes
 from daemon.server.ingress.routes import RouteController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion import controller as rollout_controller
 from daemon.server.nodes import controller as node_controller
 from daemon.server.nodes.grace import GracePeriod
 from daemon.server.routing.to_region import RegionRouter
+from daemon.server.volumes import rules as volume_rules
+from daemon.server.volumes.moves import Planner
 from daemon.state.apply import nodes as apply_nodes
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply import revival
@@ -53,6 +59,7 @@ from daemon.state.write_table import WriteTable
 from gossip import Gossip
 from tests.sim.disks import SimLogStore
 from tests.sim.process import CURRENT
+from tests.sim.tasks import SimDriver
 
 
 class Bug(NamedTuple):
@@ -65,6 +72,7 @@ class Bug(NamedTuple):
     says: str
     seeds: int
     plan: str = "cluster"
+    first_seed: int = 0
 
 
 def _one_page(real):
@@ -164,14 +172,110 @@ def _unheld(real):
     return lambda node, now_ns=0, **_: real(node, now_ns, asked=True)
 
 
+def _without_step(skipped):
+    """Moves and restores leave out one of their steps."""
+
+    def lie(real):
+        def records(planner, volumes, node, operation):
+            steps = tuple(step for step in operation.steps if step != skipped)
+            return real(planner, volumes, node, msgspec.structs.replace(operation, steps=steps))
+
+        return records
+
+    return lie
+
+
+def _no_snapshot(real):
+    return lambda state, volume: (Step.CHECK, Step.PRUNE)
+
+
+def _only_good_results(real):
+    def on_result(hook, check_id, result):
+        if result.good:
+            real(hook, check_id, result)
+
+    return on_result
+
+
+def _any_result_passes(real):
+    """An instance counts as healthy while it is still starting."""
+    return lambda hook, check_id, result: real(hook, check_id, msgspec.structs.replace(result, good=True))
+
+
+def _survive(real):
+    """The driver reports the end of a task whose process goes on."""
+
+    async def stop(driver, task_id, signal, timeout_s):
+        await real(driver, task_id, signal, timeout_s)
+        CURRENT.get().machine.tasks[task_id].ended_s = None
+
+    return stop
+
+
+def _keep_upstreams(real):
+    """A route keeps every instance that it has ever had."""
+    pools = {}
+
+    def backends_of(state, job):
+        backends = []
+        for backend in real(state, job):
+            upstreams = pools.setdefault(backend.pool, set())
+            upstreams.update(backend.upstreams)
+            backends.append(backend._replace(upstreams=tuple(sorted(upstreams))))
+        return backends
+
+    return backends_of
+
+
+def _without_alerts_of(kind):
+    def lie(real):
+        return lambda *args: (alert for alert in real(*args) if alert.kind != kind)
+
+    return lie
+
+
 BUGS = {
+    "take a starting instance for healthy": Bug(
+        services.ServiceHook, "_on_result", _any_result_passes, "disruption-budget", 20, "mixed_alone"
+    ),
+    "ignore a check that fails": Bug(
+        services.ServiceHook, "_on_result", _only_good_results, "route-to-dead-instance", 20, "mixed_alone"
+    ),
+    "keep replaced instances in a route": Bug(
+        routes, "backends_of", _keep_upstreams, "route-to-superseded-volume", 20, "mixed_alone"
+    ),
+    "report no job": Bug(
+        conditions, "of_state", _without_alerts_of("job"), "nobody was told", 1, "alerts_short"
+    ),
+    "report no node": Bug(
+        conditions,
+        "of_state",
+        _without_alerts_of("node"),
+        "unreported-outage of node",
+        40,
+        "mixed_alone",
+        first_seed=117,
+    ),
+    "store no snapshot": Bug(
+        volume_rules, "backup_steps", _no_snapshot, "incomplete-backup", 20, "mixed_alone"
+    ),
+    "restore an empty directory": Bug(
+        Planner, "_records", _without_step(Step.RESTORE), "wrong-restore", 20, "mixed_alone"
+    ),
+    "move without the last copy": Bug(
+        Planner, "_records", _without_step(Step.SYNC), "lost-write", 3, "moving_volumes"
+    ),
+    "move before the writer has ended": Bug(
+        Steps, "_await_users", lambda real: _nothing, "lost-write", 3, "moving_volumes"
+    ),
+    "leave a process behind": Bug(SimDriver, "stop", _survive, "two-writers", 3, "moving_volumes"),
     "unlist an instance whose check was edited": Bug(
         services, "still_listed", lambda real: lambda *_: (), "no check of it has failed", 1, "catalog"
     ),
     "offer the instances of unreachable nodes": Bug(
         ServiceTable, "_is_reachable", lambda real: lambda *_: True, "on an unreachable node", 1, "catalog"
     ),
-    "answer from a state that lags": Bug(Lag, "heard", _drop, "behind the catalog", 1, "catalog"),
+    "answer from a state that lags": Bug(Lag, "heard", _drop, "behind the tasks", 1, "catalog"),
     "crash in the runner of an allocation": Bug(
         AllocRunner, "_report", lambda real: lambda *_: {}["gone"], "has hit a bug", 1, "short"
     ),

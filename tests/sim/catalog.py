@@ -2,7 +2,7 @@
 
 1. An in-place update never unlists a healthy instance.
 2. An instance on an unreachable node is not offered.
-3. While nothing but the disk of a follower is wrong, every node's DNS follows the catalog within seconds.
+3. While nothing but the disk of a follower is wrong, every node's DNS follows the tasks within seconds.
 
 The first two hold in every seed. The third is watched by the scenario, which knows that nothing else is wrong.
 """
@@ -17,8 +17,10 @@ from daemon.model.policies import SECOND, DisconnectStrategy
 from daemon.model.service import Health
 from tests.sim.jobs import make_checked
 
-#: the lag at which a server gives up, a failover, and the second for which a node keeps an answer.
-STALE_MAX_S = 6.0
+#: the interval of a check, the lag at which a server gives up, a failover, and the second for which a node keeps an
+#: answer.
+STALE_MAX_S = 8.0
+_OFFERED = (Health.PASSING, Health.WARNING, Health.UNCHECKED)
 
 
 class Catalog:
@@ -39,7 +41,7 @@ class Catalog:
     def _check_listed(self, state, alloc, index):
         instances = state.services.of_alloc(alloc.id)
         tasks, version, since = self._listed.pop(alloc.id, (None, 0, self.world.loop.time()))
-        if instances and all(each.is_usable for each in instances):
+        if instances and all(each.status in _OFFERED for each in instances):
             self._listed[alloc.id] = alloc.task_states, alloc.job_version, since
             if tasks is not None and version != alloc.job_version:
                 self.world.saw("a listed instance was updated in place")
@@ -83,7 +85,7 @@ def catalog(cluster):
         world.at(at + random.random(), _fill_a_follower, cluster, 18.0)
         world.at(at + random.uniform(1.0, 4.0), world.broken_paths.add, "/health")
         world.at(at + 14.0, world.broken_paths.remove, "/health")
-    Resolvers(cluster, service.name).watch(45.0, 95.0)
+    Resolvers(cluster, job.id, service.name).watch(45.0, 95.0)
     world.at(96.0, _cut_off_a_node, cluster, service.name)
     return (
         "a listed instance was updated in place",
@@ -130,10 +132,14 @@ def _cut_off_a_node(cluster, name):
 class Resolvers:
     """The third rule: a program on each node asks for a service twice a second."""
 
-    def __init__(self, cluster, name):
-        self._cluster, self._name = cluster, name
-        #: what the leader has offered -> when it last did.
+    def __init__(self, cluster, job_id, name):
+        self._cluster = cluster
+        self._job_id = job_id
+        self._name = name
+        #: the allocations whose tasks would pass their check -> when that was last so.
         self._true_at = {}
+        self._passing = None
+        self._changed_s = 0.0
 
     def watch(self, from_s, until_s):
         for step in range(int(2 * (until_s - from_s))):
@@ -141,20 +147,22 @@ class Resolvers:
 
     def _ask_all(self):
         world = self._cluster.world
-        self._true_at[_usable(self._cluster.leader.state.services.named("default", self._name))] = (
-            world.loop.time()
-        )
+        passing = [] if world.broken_paths else world.running(self._job_id)
+        self._true_at[frozenset(task.config.alloc_id for task in passing)] = world.loop.time()
+        if len(passing) != self._passing:
+            self._passing = len(passing)
+            self._changed_s = world.loop.time()
         for node in self._cluster.nodes:
             world.into(node.machine.process, lambda node=node: world.loop.create_task(self._ask(node)))()
 
     async def _ask(self, node):
         world = self._cluster.world
         told = _usable(await node.agent.names._lookup.instances("default", self._name) or ())
-        # an answer that is missing here was true for less than half a second
-        age_s = world.loop.time() - self._true_at.get(told, world.loop.time())
+        # an answer that is missing here is from the last change, which the checks notice one by one
+        age_s = world.loop.time() - self._true_at.get(told, self._changed_s)
         if age_s > STALE_MAX_S:
-            world.violated(f"the DNS of {node.name} is {age_s:.0f} s behind the catalog")
+            world.violated(f"the DNS of {node.name} is {age_s:.0f} s behind the tasks")
 
 
 def _usable(instances):
-    return frozenset(each.id for each in instances if each.is_usable)
+    return frozenset(each.alloc_id for each in instances if each.status in _OFFERED)

@@ -2,10 +2,12 @@
 
 from tests.sim.plan import PLANS
 from tests.sim.run import run_seed
+from tests.sim.verdict import unknown_violations
 
 
 def check(seed, plan="cluster"):
+    """Fails for a broken invariant, and for a violation of a guarantee that is not a known failure."""
     report = run_seed(seed, PLANS[plan])
-    again = f"make sim SEED={seed} PLAN={plan}"
-    assert not report.violations, f"seed {seed}: {report.violations}; its story: {again}"
+    unknown = unknown_violations(report)
+    assert not unknown, f"seed {seed}: {unknown}; its story: make sim SEED={seed} PLAN={plan}"
     return report

@@ -11,11 +11,9 @@ import contextlib
 from collections import Counter
 from zlib import crc32
 
-from daemon.fleet.holders import ports_of
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType, Trigger
 from daemon.model.errors import EncampError
-from daemon.model.resources import usage_of
 from daemon.state.commands import JobRegister
 from daemon.state.state import State
 from daemon.state.write_table import Repeated, WriteTable
@@ -27,6 +25,7 @@ from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
 from tests.sim.rebalancing import check_moves
 from tests.sim.restarts import RestartRules
+from tests.sim.sizes import size_of
 from tests.sim.tell import tell
 
 #: after each start of a whole cluster it may count up to two minutes that nobody has seen.
@@ -43,6 +42,8 @@ class Checkers:
         #: index -> checksum of the command that was applied there, by whoever came first.
         self.applied = {}
         self.entries = 0
+        #: the state of the server that was the first to apply the newest entry.
+        self.newest_state = None
         #: of all that users have submitted.
         self.marks = set()
         #: jobs that other regions have stored.
@@ -110,6 +111,7 @@ class Checkers:
         if is_first and changes.dropped and kind in ("PlanApply", "PlansApply"):
             self.world.saw("apply left out a part of a plan")
         if is_first:
+            self.newest_state = state
             self._check_time(changes)
             self._check_names(state, changes)
             self._check_nodes(state, changes)
@@ -226,11 +228,11 @@ class Checkers:
         for node_id in nodes:
             node = state.node(node_id)
             live = [alloc for alloc in state.allocs_by_node(node_id) if not alloc.terminal]
-            usages = [usage_of(alloc.allocated_resources) for alloc in live]
-            cpu, memory_mb = sum(u.cpu for u in usages), sum(u.memory_mb for u in usages)
+            cpu = sum(size_of(alloc)["cpu"] for alloc in live)
+            memory_mb = sum(size_of(alloc)["memory"] for alloc in live)
             room = node.node_resources
             # a block may name nodes whose rows were left out
-            if not node.ready and any(alloc.create_index == changes.index for alloc in live):
+            if not _takes_work(node) and any(alloc.create_index == changes.index for alloc in live):
                 self.world.violated(
                     f"entry {changes.index}: new work for node {node.name}, which is not ready"
                 )
@@ -239,7 +241,7 @@ class Checkers:
                     f"entry {changes.index}: node {node.name} has {room.cpu_shares} MHz and {room.memory_mb} MB, "
                     f"and {cpu} MHz and {memory_mb} MB are promised"
                 )
-            ports = Counter(port for alloc in live for port in ports_of(alloc))
+            ports = Counter(port.value for alloc in live for port in alloc.allocated_resources.shared.ports)
             double = [port for port, count in ports.items() if count > 1]
             if double:
                 self.world.violated(
@@ -249,7 +251,7 @@ class Checkers:
     def task_started(self, task):
         """A task starts only when what it conflicts with on its machine has ended."""
         config = task.config
-        self.world.note(task.machine.name, "task starts", config.id)
+        self.world.note(task.machine.name, "task starts", config.id, config.alloc_name)
         self.storage.task_started(task)
         ports = {port.value for port in config.ports}
         for other in task.machine.tasks.values():
@@ -263,6 +265,12 @@ class Checkers:
                     f"{config.id} starts on {task.machine.name} and wants port {min(shared)}, "
                     f"which {other.config.id} holds"
                 )
+
+
+def _takes_work(node):
+    if node.status != "ready" or node.scheduling_eligibility != "eligible":
+        return False
+    return not (node.restart or node.drain_strategy or node.quarantined or node.disk_problem)
 
 
 def _begins(old, new):

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.dependency import Dependency
-from daemon.model.enums import ClientStatus, EvalStatus
+from daemon.model.enums import EvalStatus
 from daemon.model.policies import ReschedulePolicy
 from tests.sim.jobs import make_job
 
@@ -54,39 +54,38 @@ def dependencies(cluster):
 
 
 class DependencyRules:
-    """Looks at each entry once, and judges by what the allocations have done, not by the product's own gates."""
+    """Looks at each entry once, and judges by what the processes on the machines have done."""
 
     def __init__(self, world):
         self.world = world
-        #: (job, group, mark) -> the numbers of the allocations that have completed.
-        self.completed = {}
-        #: (job, group) that have run.
-        self.started = set()
 
     def check(self, state, changes):
         """No group is placed before the one that it depends on has run, or has completed the same work."""
         placed = [*changes.blocks, *(after for before, after in changes.allocs if before is None and after)]
         for each in placed:
             job = state.job_version(each.namespace, each.job_id, each.job_version)
-            for dependency in job.dependencies(job.group(each.task_group)) if job else ():
+            if job is None:
+                continue
+            for dependency in job.group(each.task_group).depends_on:
                 self.world.saw(_RELEASED)
-                target = None if dependency.job else job.group(dependency.group)
-                if target is not None and job.ends(target):
-                    done = self.completed.get((job.id, target.name, target.tasks[0].env["MARK"]), set())
-                    is_ready = len(done) >= target.count
-                else:
-                    is_ready = (dependency.job or job.id, dependency.group) in self.started
-                if not is_ready:
+                if not self._is_met(job, dependency):
                     self.world.violated(
                         f"entry {changes.index}: {job.id}.{each.task_group} was placed too early"
                     )
-        for _, alloc in changes.allocs:
-            if alloc is not None and alloc.client_status == ClientStatus.RUNNING:
-                self.started.add((alloc.job_id, alloc.task_group))
-            elif alloc is not None and alloc.client_status == ClientStatus.COMPLETE:
-                job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-                mark = job.group(alloc.task_group).tasks[0].env.get("MARK") if job else None
-                self.completed.setdefault((alloc.job_id, alloc.task_group, mark), set()).add(alloc.index)
+
+    def _is_met(self, job, dependency):
+        tasks = self.world.started[dependency.job or job.id]
+        if dependency.group:
+            tasks = [task for task in tasks if task.config.group == dependency.group]
+        target = None if dependency.job else job.group(dependency.group)
+        if target is None or not (target.once or job.type == "batch"):
+            return bool(tasks)
+        completed = set()
+        for task in tasks:
+            is_same_work = task.config.env["MARK"] == target.tasks[0].env["MARK"]
+            if is_same_work and task.result is not None and task.result.successful:
+                completed.add(task.config.alloc_name)
+        return len(completed) >= target.count
 
 
 def waiting_for_nothing(state):

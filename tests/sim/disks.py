@@ -17,6 +17,7 @@ from daemon.api.disks import DiskPage, DiskPiece, Position
 from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.port import HardState
+from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.errors import Unavailable
 from daemon.model.volume import plugin_attribute
 from daemon.node.disk.allocdisk import AllocDisk
@@ -120,20 +121,23 @@ class SimNodeStore(NodeStore):
 class SimVolumes:
     """As daemon.node.volumes.plugins.VolumePlugins, with a plugin that is slow enough for faults to hit it."""
 
-    def __init__(self):
+    def __init__(self, data):
+        self._data = data
         self.made = set()
 
     async def find(self):
-        return {plugin_attribute("mkdir"): "1"}
+        return {plugin_attribute("mkdir"): "1", RESTIC_ATTRIBUTE: "true"}
 
     async def create(self, volume):
         self.made.add(volume.storage_id)
+        self._data.directories.setdefault(f"/{volume.storage_id}", ())
         await asyncio.sleep(0.5)
         return f"/{volume.storage_id}", 0
 
     async def delete(self, volume):
         await asyncio.sleep(0.5)
         self.made.discard(volume.storage_id)
+        self._data.directories.pop(f"/{volume.storage_id}", None)
 
 
 #: the data of each allocation has so many pages.
@@ -167,6 +171,9 @@ class SimAllocDisk(AllocDisk):
         if self._machine.disk_is_full:
             raise OSError(errno.ENOSPC, "No space left on device", str(layout.root))
         self.directories.setdefault(layout.root.name, []).extend(each.at.offset for each in page.pieces)
+
+    def owner(self, layout, user, *, is_isolated):
+        return None
 
     def tear_down(self, layout):
         pass

@@ -37,9 +37,10 @@ class Faults:
     def start(self, count, within_s):
         """Spread `count` faults over that time."""
         for at in sorted(self.random.uniform(5.0, within_s) for _ in range(count)):
-            self.world.at(at, self._strike)
+            self.world.at(at, self.strike)
 
-    def _strike(self):
+    def strike(self):
+        """One fault of any kind, now."""
         if self.is_over:
             return
         [fault] = self.random.choices(

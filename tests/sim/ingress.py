@@ -1,8 +1,8 @@
 """A routed service is updated and drained, while another job tries to take its route.
 
-1. What the leader has derived change by change equals what the state gives when it is read afresh.
-2. No instance on a lost node is offered, and in the end all running ones are.
-3. The route has one owner.
+1. The route has one owner.
+2. While another instance is offered, none is on a node that the servers have given up.
+3. In the end, each ingress node sends requests to all tasks that respond, and to no other.
 
 The route has no certificate, because random signatures would make a seed irreproducible.
 """
@@ -14,8 +14,8 @@ from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.model.resources import Network, Port
 from daemon.model.route import NO_TLS, Route
 from daemon.model.service import Service
-from daemon.server.ingress.backends import backends_of
 from tests.sim.jobs import FOR_EVER, _reschedule
+from tests.sim.proxy import SimProxy
 from tests.support.serverkit import make_job
 
 HOST = "shop.example.com"
@@ -40,30 +40,46 @@ def ingress(cluster):
 
     def sample():
         world.later(0.25, sample)
-        if leader := cluster.leader:
-            world.into(leader.machine.process, check)(leader)
+        if world.started["shop"] and world.started["rival"]:
+            world.violated("two jobs have the route")
+        leader = cluster.leader
+        if leader is not None:
+            world.into(leader.machine.process, check_pools)(leader)
 
-    def check(leader):
+    def check_pools(leader):
         if not leader.leads:
             return
-        state, routes = leader.state, leader.server.leader.routes
+        routes = leader.server.leader.routes
         routes.refresh()
-        expected = [each for job in state.jobs() for each in backends_of(state, job)]
-        if len(expected) > 1:
-            world.violated("two jobs have the route")
-        elif routes.pools != {each.pool: each.upstreams for each in expected}:
-            world.violated(f"{leader.name} offers {routes.pools} instead of {expected}")
-        if any(state.node(each.node_id).lost for pool in routes.pools.values() for each in pool):
-            world.violated("an instance on a lost node is offered")
+        for pool in routes.pools.values():
+            statuses = {leader.state.node(upstream.node_id).status for upstream in pool}
+            if {"ready", "down"} <= statuses:
+                world.violated("an instance on a lost node is offered")
 
     def unsettled(state):
-        routes = cluster.leader.server.leader.routes
-        offered = sorted(each.node_id for pool in routes.pools.values() for each in pool)
-        allocs = (each for job in state.jobs() for each in state.allocs_by_job(*job.key))
-        running = sorted(each.node_id for each in allocs if not each.terminal)
-        return [] if running and offered == running else [f"{len(offered)} of {len(running)} are offered"]
+        tasks = world.running("shop") + world.running("rival")
+        responding = sorted(str(task) for task in tasks if task.responds)
+        if not responding:
+            return ["no instance responds"]
+        problems = []
+        for node in cluster.nodes:
+            offered = sorted(str(task) for task in node.proxy.targets(HOST, "/"))
+            if offered != responding:
+                problems.append(f"{node.name} sends requests to {offered} instead of {responding}")
+        return problems
 
-    cluster.unreported = unsettled
+    def approve(node):
+        """Repeated until it has taken effect, because the node may register late."""
+        state = world.checkers.newest_state
+        node_id = node.identity.node_id
+        if state is None or node_id not in state.routes.settings.approved:
+            cluster.users.submit(api.IngressApproveRequest(id=node_id), api.INGRESS_APPROVE)
+            world.later(5.0, approve, node)
+
+    cluster.unsettled = unsettled
+    for node in cluster.nodes:
+        node.proxy = SimProxy(node)
+        world.at(4.0, approve, node)
     world.at(3.0, sample)
     for version, at_s in enumerate((3.0, *sorted(random.uniform(10.0, end_s) for _ in range(3)))):
         for id_ in ("shop", "rival"):

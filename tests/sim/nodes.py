@@ -18,6 +18,7 @@ from daemon.node.services.probes import Result
 from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.cluster.peers import as_they_are
+from plugins.driver import ExitResult
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from tests.sim.csi import SimCSIHost
 from tests.sim.disks import SimAllocDisk, SimNodeStore, SimVolumes
@@ -38,7 +39,7 @@ class Probe(Fingerprinter):
             cpu_cores=4,
             memory_mb=machine.size,
             disk_mb=100_000,
-            networks=(("eth0", f"10.0.0.{machine.number}", 1000),),
+            networks=(("eth0", machine.address, 1000),),
         )
         return ProbeResult(attributes={"kernel.name": "linux", "arch": "amd64"}, resources=resources)
 
@@ -88,10 +89,10 @@ class NoMarks:
 
 
 class SimProber:
-    """As daemon.node.services.prober.Prober. A check passes, unless its path is one that the world has broken."""
+    """As daemon.node.services.prober.Prober. A check passes if its task responds and its path is not broken."""
 
-    def __init__(self, world):
-        self._world = world
+    def __init__(self, machine):
+        self._machine = machine
         self._running = {}
 
     def set_checks(self, alloc_id, probes, on_result, run_script):
@@ -100,14 +101,24 @@ class SimProber:
             running.pop(key).cancel()
         for key in probes.items():
             if key not in running:
-                running[key] = asyncio.ensure_future(self._repeat(*key, on_result))
+                running[key] = asyncio.ensure_future(self._repeat(alloc_id, *key, on_result))
 
-    async def _repeat(self, check_id, probe, on_result):
+    async def _repeat(self, alloc_id, check_id, probe, on_result):
         await asyncio.sleep(probe.interval_s / 2)
         while True:
-            good = probe.path not in self._world.broken_paths
-            on_result(check_id, Result(good=good, code=200 if good else 503))
+            on_result(check_id, self._probe(alloc_id, probe))
             await asyncio.sleep(probe.interval_s)
+
+    def _probe(self, alloc_id, probe):
+        running = [task for task in self._machine.tasks.values() if task.is_running]
+        tasks = [task for task in running if task.config.alloc_id == alloc_id]
+        if any(task.hangs for task in tasks):
+            return Result(good=False, output="timed out")
+        if not any(task.responds for task in tasks):
+            return Result(good=False, output="connection refused")
+        if probe.path in self._machine.world.broken_paths:
+            return Result(good=False, code=503)
+        return Result(good=True, code=200)
 
     def close(self):
         for running in self._running.values():
@@ -146,7 +157,7 @@ class SimNodeMachine:
         self.volumes = node.volumes
         self.rebooted = False
         self.clock = None
-        self.prober = SimProber(node.world)
+        self.prober = SimProber(node.machine)
         self.networks = NoNetworks()
 
     def open(self):
@@ -190,16 +201,23 @@ class SimNode:
         self.name = f"node{number}"
         self.machine = world.machine(self.name)
         self.machine.number, self.machine.size = number, size
+        self.machine.address = f"10.0.0.{number}"
         random = world.stream(f"identity {self.name}")
         ids = [str(uuid.UUID(int=random.getrandbits(128), version=4)) for _ in range(2)]
         self.identity = Identity(node_id=ids[0], secret_id=ids[1])
         self.machine.role, self.machine.node_id = Role.NODE, ids[0]
         self.store = SimNodeStore(self.machine)
         self.alloc_disk = SimAllocDisk(self.machine)
-        self.volumes = SimVolumes()
+        self.volumes = SimVolumes(world.volume_data)
         self._servers = servers
         self._client = None
         self.agent = None
+        #: a SimProxy, if this is an ingress node.
+        self.proxy = None
+
+    @property
+    def has_power(self):
+        return not self.machine.was_rebooted
 
     @property
     def server(self):
@@ -234,6 +252,8 @@ class SimNode:
         async with starting(client, self.identity):
             await agent.start()
         dispatcher.add(agent.endpoints, agent.volume_endpoints, agent.usage)
+        if self.proxy is not None:
+            asyncio.ensure_future(self.proxy.follow(client))
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:
@@ -250,5 +270,8 @@ class SimNode:
         """A power cut: the agent and all tasks are gone at once."""
         self.machine.kill(power_cut=True)
         self.machine.was_rebooted = True
+        for task in self.machine.tasks.values():
+            task.end(ExitResult(signal=9))
         self.machine.tasks.clear()
+        self.machine.task_files.clear()
         self.machine.mounts.clear()

@@ -24,7 +24,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     scenario: str = ""
 
 
-#: scenarios that `make test` runs with fewer users and operations, as the plan NAME_light.
+_MIXED = Plan(scenario="mixed", nodes=3, virtual_s=330.0, faults=0, operations=0, users=1, recovery_s=400.0)
+#: scenarios that CI runs with fewer users and operations, as the plan NAME_light.
 LIGHT = ("lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "data_on_the_move")
 #: a whole cluster is at least 120 virtual seconds, 3 servers, 5 nodes, 20 faults and 200 operations.
 PLANS = {
@@ -34,6 +35,9 @@ PLANS = {
     "tight": Plan(node_size=4000),
     **{name: Plan(scenario=name, faults=3) for name in SCENARIOS},
     **{f"{name}_light": Plan(scenario=name, faults=3, operations=60, users=2) for name in LIGHT},
+    "mixed": _MIXED,
+    # the same schedules at a fraction of the cost, without consensus and gossip
+    "mixed_alone": msgspec.structs.replace(_MIXED, servers=1),
     "catalog": Plan(scenario="catalog", faults=0, operations=0),
     "dependencies": Plan(scenario="dependencies", nodes=3, virtual_s=50.0, faults=6, operations=0),
     "multiregion": Plan(scenario="multiregion", nodes=2, virtual_s=60.0, faults=6, operations=0),

@@ -33,6 +33,8 @@ class Machine:
         self.tasks = {}
         #: path -> CSI volume.
         self.mounts = {}
+        #: (directory of an allocation, task) -> path -> what a template has written there.
+        self.task_files = {}
         self.supervisor_is_away = False
         self.engine_hangs = False
         self.was_rebooted = False
@@ -46,6 +48,10 @@ class Machine:
     @property
     def is_up(self):
         return self.process is not None
+
+    @property
+    def is_active(self):
+        return self.is_up and not self.process.paused
 
     def wall_ns(self):
         """What a program here reads as the time of day."""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from daemon.api import catalog as api
 from daemon.model.enums import EvalStatus
-from daemon.model.quota import charge_of
 from daemon.model.scopes import Namespace
 from daemon.state.commands import NamespaceUpsert
 from tests.sim.jobs import make_job
-from tests.support.quotakit import counted_usage, quota, stored_usage
+from tests.sim.sizes import size_of
+from tests.support.quotakit import quota, stored_usage
 
 _REFUSED, _WAITED = "apply kept a plan within a quota", "an evaluation waited for a quota"
 
@@ -74,9 +76,19 @@ class QuotaRules:
             self.world.saw(_WAITED)
 
 
+def counted_usage(state, quota_name):
+    used = Counter()
+    for alloc in state.allocs():
+        is_wanted = alloc.desired_status == "run" or alloc.holds_quota
+        has_ended = alloc.client_status not in ("pending", "running", "unknown")
+        if is_wanted and not has_ended and state.scopes.namespace(alloc.namespace).quota == quota_name:
+            used.update(size_of(alloc))
+    return dict(used)
+
+
 def _replaced(changes, dimension):
     stopped = (new for old, new in changes.allocs if old and new and new.next_allocation and not old.terminal)
-    return sum(charge_of(each.allocated_resources)[dimension] for each in stopped)
+    return sum(size_of(alloc)[dimension] for alloc in stopped)
 
 
 def waiting_in_vain(state):

@@ -8,8 +8,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.model.health import migrate_rules
-from daemon.model.policies import START_FIRST
+from daemon.model.policies import SECOND, START_FIRST
 from tests.sim.jobs import make_job
 from tests.sim.rpc import sim_client
 
@@ -64,17 +63,25 @@ def check_moves(world, state, changes):
                 bool(each.desired_transition.to_node) and not each.terminal
                 for each in state.allocs_by_job(after.namespace, after.job_id)
             )
-            if marked > migrate_rules(group).max_parallel:
+            if marked > group.migrate.max_parallel:
                 world.violated(f"entry {changes.index}: {marked} allocations of {after.job_id} move at once")
         if after.server_terminal and not before.terminal and after.next_allocation:
             new = state.alloc(after.next_allocation)
             if new is not None and new.overlaps == after.id:
                 world.saw("a replacement was started first")
-                was_healthy = new.deployment_status is not None and new.deployment_status.healthy
+                was_healthy = _has_proved_itself(world, state, new)
                 if not (was_healthy or after.client_terminal or after.desired_transition.migrate):
                     world.violated(
                         f"entry {changes.index}: {after.name} stops before its replacement is healthy"
                     )
+
+
+def _has_proved_itself(world, state, alloc):
+    """Whether a process of the allocation began to respond at least `min_healthy_time` ago."""
+    group = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version).group(alloc.task_group)
+    needed_s = min(group.update.min_healthy_time_ns, group.migrate.min_healthy_time_ns) / SECOND
+    tasks = [task for task in world.started[alloc.job_id] if task.config.alloc_id == alloc.id]
+    return any(task.first_response_s + needed_s <= world.loop.time() for task in tasks)
 
 
 def unfinished_moves(state):

@@ -113,7 +113,10 @@ def _may_lack(state, job):
     allocs = list(state.allocs_by_job(*job.key))
     used = {each.name for each in allocs if not each.server_terminal}
     is_owed = job.type == JobType.SERVICE and any(
-        each.is_lost_without_replacement and each.name not in used and each.index < job.task_groups[0].count
+        each.client_status == ClientStatus.LOST
+        and not each.next_allocation
+        and each.name not in used
+        and each.index < job.task_groups[0].count
         for each in allocs
         if not (each.deployment_status and each.deployment_status.canary)
     )

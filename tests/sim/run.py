@@ -17,15 +17,17 @@ from tests.sim.checkers import Checkers
 from tests.sim.faults import Chaos, Faults
 from tests.sim.fence import fence
 from tests.sim.loop import Stuck
-from tests.sim.moves import without_files
 from tests.sim.multiregion import unfinished
 from tests.sim.nodes import SimNode
 from tests.sim.plan import Plan
 from tests.sim.rest import overdue, strangers, unrest
 from tests.sim.scenarios import SCENARIOS
 from tests.sim.servers import SimServer
+from tests.sim.template_files import templates_in_memory
 from tests.sim.users import Users
+from tests.sim.volume_data import VolumeData, volumes_in_memory
 from tests.sim.world import StoryHandler, World
+from tests.support.known_failures import Violation
 
 #: seconds after the last fault within which every evaluation is looked at.
 LOOKED_AT_S = 45.0
@@ -36,6 +38,7 @@ class Report(msgspec.Struct, kw_only=True):
 
     seed: int
     violations: list[str]
+    broken_guarantees: list[Violation]
     digest: str
     virtual_s: float
     entries: int
@@ -48,15 +51,22 @@ def run_seed(seed, plan=None, *, story=False, bug=""):
     """Run one seed to its end; `bug`: with one of tests.sim.bugs."""
     world = World(seed, story=story)
     cluster = Cluster(world, plan or Plan())
-    with world.checkers.watching(), switched_on(bug), without_files(), simulating(world):
+    with (
+        world.checkers.watching(),
+        switched_on(bug),
+        volumes_in_memory(world.volume_data),
+        templates_in_memory(),
+        simulating(world),
+    ):
         cluster.live()
     return Report(
         seed=seed,
         violations=world.violations,
+        broken_guarantees=world.broken_guarantees,
         digest=world.digest,
         virtual_s=world.loop.time(),
         entries=world.checkers.entries,
-        operations=len(cluster.users.history),
+        operations=len(cluster.users.history) + cluster.actions,
         faults=cluster.faults.count,
         story=world.story,
     )
@@ -104,6 +114,7 @@ class Cluster:
         world.checkers = Checkers(world)
         world.task_started = world.checkers.task_started
         world.chaos = Chaos()
+        world.volume_data = VolumeData(world)
         self.servers = [SimServer(world, number, plan.servers) for number in range(1, plan.servers + 1)]
         addresses = [parse_address(server.target) for server in self.servers]
         self.nodes = [
@@ -113,8 +124,10 @@ class Cluster:
         ]
         #: servers of other regions.
         self.abroad = []
-        #: state -> what the notifier of a scenario still has to report.
-        self.unreported = lambda state: []
+        #: state -> what a scenario still waits for, in words.
+        self.unsettled = lambda state: []
+        #: how many actions of the mixed plan have begun.
+        self.actions = 0
         self.faults = Faults(world, self.servers, self.nodes)
         self.users = Users(world, addresses, [node.identity.node_id for node in self.nodes], plan.operations)
 
@@ -150,7 +163,7 @@ class Cluster:
                 left = unrest(leader.state, self.nodes, leader.machine.wall_ns())
                 left += strangers([*self.servers, *self.abroad])
                 left += unfinished([leader, *self.abroad])
-                left += self.unreported(leader.state)
+                left += self.unsettled(leader.state)
             late = self.leader is not None and world.loop.time() > calm_s + LOOKED_AT_S
             for what in overdue(self.leader.state, calm_ns)[:3] if late else ():
                 world.violated(what)

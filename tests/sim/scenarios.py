@@ -26,6 +26,7 @@ from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.ingress import ingress
 from tests.sim.jobs import make_checked, make_job
+from tests.sim.mixed.scenario import mixed
 from tests.sim.moves import moving_volumes
 from tests.sim.multiregion import multiregion
 from tests.sim.quotas import quotas
@@ -366,5 +367,6 @@ SCENARIOS = {
         tokens,
         slow_restarts,
         late_returns,
+        mixed,
     )
 }

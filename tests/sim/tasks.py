@@ -3,11 +3,14 @@
 Theory: a task belongs to its machine, not to the agent: it goes on when the agent dies, and is gone when the machine
 starts anew. The driver is a new object in each process, as in production; a handle leads back to the task. Its script
 is the mock_driver's. While the machine's supervisor is away nothing can be started, stopped or taken back.
+
+A task responds to checks and requests after the seconds in its variable START_S, until it hangs or is signalled.
 """
 
 from __future__ import annotations
 
 import asyncio
+from math import inf
 
 from plugins import configblock
 from plugins.driver import (
@@ -24,9 +27,12 @@ from plugins.driver import (
 from plugins.mock_driver.config import MockConfig, seconds
 from tests.sim.process import CURRENT
 
+#: a task writes to each host volume that is mounted below this directory.
+VOLUMES_DIRECTORY = "/volumes/"
+
 
 class SimTask:
-    """One running program."""
+    """One process, from its start to its end."""
 
     def __init__(self, machine, config, script):
         self.machine = machine
@@ -35,10 +41,79 @@ class SimTask:
         self.result = None
         self.waiters = []
         self.handle = TaskHandle(driver="mock_driver", task_id=config.id)
-        machine.world.later(seconds(script.run_for), self.end, ExitResult(exit_code=script.exit_code))
+        self.is_prestart = config.task == "prestart"
+        self.hangs = False
+        self.started_s = self._now_s
+        self.signalled_s = None
+        self.ended_s = None
+        self.first_response_s = self.started_s + float(config.env.get("START_S", 0))
+        #: the same, or the end of its last hang.
+        self.responds_from_s = self.first_response_s
+        #: when it last stopped responding.
+        self.responded_until_s = -inf
+        #: the name of a `per_alloc` volume -> its directory.
+        self.volumes = {}
+        for mount in config.mounts:
+            if mount.task_path.startswith(VOLUMES_DIRECTORY):
+                name = mount.task_path.removeprefix(VOLUMES_DIRECTORY)
+                self.volumes[f"{name}[{config.env['NOMAD_ALLOC_INDEX']}]"] = mount.host_path
+        machine.world.later(seconds(script.run_for), self._finish)
+
+    def __str__(self):
+        return f"{self.config.alloc_name} ({self.config.alloc_id[:8]} on {self.machine.name})"
+
+    @property
+    def _now_s(self):
+        return self.machine.world.loop.time()
+
+    @property
+    def is_running(self):
+        return self.ended_s is None
+
+    @property
+    def is_broken(self):
+        return self.responds_from_s == inf
+
+    @property
+    def responds(self):
+        if not self.is_running or self.hangs or self.signalled_s is not None:
+            return False
+        return self._now_s >= self.responds_from_s
+
+    def hang(self):
+        self.machine.world.note(self.machine.name, "task hangs", self)
+        self._stop_responding()
+        self.hangs = True
+
+    def resume(self):
+        if self.hangs:
+            self.hangs = False
+            self.responds_from_s = max(self.responds_from_s, self._now_s)
+
+    def signal(self):
+        """The agent asks the task to stop."""
+        if self.signalled_s is not None:
+            return
+        self.machine.world.note(self.machine.name, "task is signalled", self)
+        for listener in self.machine.world.on_stop_signal:
+            listener(self)
+        self._stop_responding()
+        self.signalled_s = self._now_s
+
+    def _stop_responding(self):
+        if self.responds:
+            self.responded_until_s = self._now_s
+
+    def _finish(self):
+        if self.is_prestart and self.config.job_id in self.machine.world.hanging_prestarts:
+            self.machine.world.later(1.0, self._finish)
+        else:
+            self.end(ExitResult(exit_code=self.script.exit_code))
 
     def end(self, result):
         if self.result is None:
+            self._stop_responding()
+            self.ended_s = self._now_s
             self.result = result
             self.machine.world.note(self.machine.name, "task ends", self.config.id, result.exit_code)
             for waiter in self.waiters:
@@ -92,7 +167,11 @@ class SimDriver(Driver):
         if script.start_error:
             raise DriverError(script.start_error, recoverable=script.start_error_recoverable)
         started = self._machine.tasks[task.id] = SimTask(self._machine, task, script)
-        self._machine.world.task_started(started)
+        world = self._machine.world
+        world.started[task.job_id].append(started)
+        for port in task.ports:
+            world.port_owners[self._machine.address, port.value] = started
+        world.task_started(started)
         await asyncio.sleep(self._random.uniform(0.0, 0.01))
         return started.handle
 
@@ -129,6 +208,7 @@ class SimDriver(Driver):
         task = self._machine.tasks.get(task_id)
         if task is None or task.result is not None:
             return
+        task.signal()
         patience_s = min(seconds(task.script.kill_after), timeout_s)
         await asyncio.sleep(patience_s)
         task.end(ExitResult(signal=15))

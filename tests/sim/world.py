@@ -13,6 +13,7 @@ import hashlib
 import logging
 import sqlite3
 import warnings
+from collections import defaultdict
 from random import Random
 
 from daemon.model.errors import EncampError, InvariantBroken
@@ -32,7 +33,10 @@ class World:
         self.random = self.stream("world")
         self.loop = VirtualLoop(self._on_error)
         self.story = [] if story else None
+        #: broken invariants, in words. The first one ends the run.
         self.violations = []
+        #: what the checkers of the guarantees have found. The run continues, because these may be known failures.
+        self.broken_guarantees = []
         #: machine -> when it last lost the results of its checks: its process died on a full disk, or its power failed.
         self.lost_check_results = {}
         self._trace = hashlib.blake2b(digest_size=16)
@@ -53,6 +57,14 @@ class World:
         self.on_append = lambda machine, entries: None
         #: HTTP paths whose checks fail.
         self.broken_paths = set()
+        #: the jobs whose prestart tasks do not end.
+        self.hanging_prestarts = []
+        #: job -> all tasks that were ever started for it.
+        self.started = defaultdict(list)
+        #: (address, port) -> the last task that was started with that port.
+        self.port_owners = {}
+        #: the functions that are called with a task just before it gets its stop signal.
+        self.on_stop_signal = []
 
     def stream(self, name):
         """A source of randomness of its own, so that one part drawing more does not change the others."""
@@ -61,6 +73,10 @@ class World:
     def machine(self, name):
         machine = self.machines[name] = Machine(self, name)
         return machine
+
+    def running(self, job_id):
+        """The job's tasks that exist now."""
+        return [task for task in self.started[job_id] if task.is_running]
 
     def wall_ns(self, ahead_s):
         return EPOCH_NS + int((self.loop.time() + ahead_s) * 1e9)

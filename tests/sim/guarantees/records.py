@@ -1,0 +1,82 @@
+"""All that the checkers of the guarantees read from the servers' state: orders, roles and labels.
+
+A process does not know whether it is a canary, and a revert or the autoscaler changes a count without a user. Labels
+only tell known failures apart, and never decide whether something is a violation.
+"""
+
+from __future__ import annotations
+
+from daemon.model.alloc import STOPPED_FOR_VOLUME
+
+
+class Records:
+    """Reads the most advanced state that any server has had."""
+
+    def __init__(self, world):
+        self._world = world
+        self._allocs = {}
+        self._cached_index = 0
+
+    @property
+    def _state(self):
+        return self._world.checkers.newest_state
+
+    def _alloc(self, task):
+        """Cached until the next entry, because the state unpacks an allocation for each read."""
+        if self._cached_index != self._state.log_index:
+            self._cached_index = self._state.log_index
+            self._allocs.clear()
+        alloc_id = task.config.alloc_id
+        if alloc_id not in self._allocs:
+            self._allocs[alloc_id] = self._state.alloc(alloc_id)
+        return self._allocs[alloc_id]
+
+    def group(self, job_id):
+        """The specification of the job's only group; None if the job should not run."""
+        if self._state is None:
+            return None
+        job = self._state.job("default", job_id)
+        if job is None or job.stop:
+            return None
+        return job.task_groups[0]
+
+    def version(self, job_id):
+        return self._state.job("default", job_id).version
+
+    def is_canary(self, task):
+        alloc = self._alloc(task)
+        return bool(alloc and alloc.deployment_status and alloc.deployment_status.canary)
+
+    def is_dismissed(self, task):
+        """Whether the task's allocation was replaced, or stopped for another reason than a silent node."""
+        alloc = self._alloc(task)
+        if alloc is None or alloc.next_allocation:
+            return True
+        return alloc.desired_status != "run" and alloc.client_status != "lost"
+
+    def is_wanted(self, task):
+        alloc = self._alloc(task)
+        return alloc is not None and alloc.desired_status == "run" and not alloc.next_allocation
+
+    def missed_deadline(self, task):
+        """A label: the task's allocation was judged unhealthy when it started."""
+        alloc = self._alloc(task)
+        return bool(alloc and alloc.deployment_status and alloc.deployment_status.healthy is False)
+
+    def stop_reason(self, task):
+        """A label: the feature that stops the task."""
+        alloc = self._alloc(task)
+        group = self.group(task.config.job_id)
+        if alloc is None or group is None:
+            return "job-stop"
+        if alloc.desired_status == "run":
+            return "restart"
+        if alloc.desired_description == STOPPED_FOR_VOLUME:
+            return "volume"
+        if alloc.desired_transition.to_node or "rebalanc" in alloc.desired_description:
+            return "rebalance"
+        if alloc.desired_transition.migrate:
+            return "drain"
+        if alloc.index >= group.count:
+            return "scale"
+        return "deployment"

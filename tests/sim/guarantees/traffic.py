@@ -1,0 +1,100 @@
+"""Guarantees 1 and 3: routes lead to the instances that respond, and to no others.
+
+Together with the disruption budget, this means that planned work fails no request to a replicated service.
+"""
+
+from __future__ import annotations
+
+from tests.sim.guarantees.observer import MACHINES, NOTICE_S
+
+#: how long a route may lack an instance that responds: a restart takes it out for its `shutdown_delay` first.
+_UPDATE_S = 5.0
+
+
+class TrafficChecker:
+    """At each sample, looks where each ingress node would send a request. `urls`: (job, host, path)."""
+
+    def __init__(self, observer, urls):
+        self._observer = observer
+        self._urls = urls
+        #: URL -> since when an ingress node has refused its requests without a reason.
+        self._refused_since_s = {}
+        #: (ingress node, volume) -> the newest instance with that volume that the node has sent requests to.
+        self._newest = {}
+        observer.on_sample.append(self._sample)
+
+    def _sample(self):
+        proxies = [node.proxy for node in self._observer.cluster.nodes if node.has_power]
+        for job_id, host, path in self._urls:
+            url = host + path
+            refusing = []
+            for proxy in proxies:
+                targets = proxy.targets(host, path)
+                for task in targets:
+                    self._check_target(job_id, url, task)
+                    self._check_not_replaced(job_id, proxy, task)
+                if not targets:
+                    refusing.append(proxy)
+            self._check_refusals(job_id, host, url, refusing)
+
+    def _check_target(self, job_id, url, task):
+        observer = self._observer
+        if task.responds or not observer.is_calm:
+            return
+        noticed_s = observer.now_s - NOTICE_S
+        if task.signalled_s is None and task.responded_until_s > noticed_s:
+            return
+        is_only_suspected = task.signalled_s is None and (task.hangs or task.machine.was_rebooted)
+        if is_only_suspected and not self._known_instances(job_id):
+            return
+        during = observer.timeline.since(noticed_s, job_id)
+        if task.signalled_s is not None:
+            during.add(f"stopped-by-{observer.records.stop_reason(task)}")
+        message = f"{url} leads to {task}, which does not respond"
+        since_s = max(task.started_s, task.responded_until_s)
+        observer.report(1, "route-to-dead-instance", job_id, message, since_s=since_s, during=during)
+
+    def _check_not_replaced(self, job_id, proxy, task):
+        """Whatever fails, a node that knows the new owner of a volume never sends a request to the old one."""
+        observer = self._observer
+        for volume in task.volumes:
+            newest = self._newest.get((proxy.name, volume), task)
+            if task.started_s >= newest.started_s or task.volumes == newest.volumes:
+                self._newest[proxy.name, volume] = task
+                continue
+            since_s = newest.started_s
+            during = observer.timeline.since(since_s, job_id, task.machine.name)
+            message = f"{proxy.name} sends requests to {task}, although it knows of {newest}"
+            observer.report(3, "route-to-superseded-volume", job_id, message, since_s=since_s, during=during)
+
+    def _check_refusals(self, job_id, host, url, proxies):
+        observer = self._observer
+        # a proxy that has just got its power back may have an old table
+        proxies = [proxy for proxy in proxies if observer.is_calm or not self._was_off(proxy)]
+        instances = self._known_instances(job_id) if proxies else []
+        if not instances:
+            self._refused_since_s.pop(url, None)
+            return
+        since_s = self._refused_since_s.setdefault(url, observer.now_s)
+        if observer.now_s - since_s < _UPDATE_S:
+            return
+        machines = [task.machine.name for task in instances]
+        during = observer.timeline.since(since_s - NOTICE_S, job_id, *machines)
+        if proxies[0].targets(host, "/"):
+            during.add("one-path-only")
+        guarantee = 3 if observer.timeline.since(since_s - NOTICE_S, MACHINES) else 1
+        message = f"{url} leads nowhere, although {instances[0]} responds"
+        observer.report(guarantee, "route-without-instance", job_id, message, since_s=since_s, during=during)
+
+    def _was_off(self, proxy):
+        return "power-loss" in self._observer.timeline.since(self._observer.last_calm_s, proxy.name)
+
+    def _known_instances(self, job_id):
+        """The serving instances that every ingress node has had the chance to learn of, and that are not leaving."""
+        observer = self._observer
+        known = []
+        for task in observer.serving(job_id):
+            is_established = task.responds_from_s < observer.last_calm_s - NOTICE_S
+            if is_established and not observer.records.is_dismissed(task):
+                known.append(task)
+        return known

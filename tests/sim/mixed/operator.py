@@ -1,0 +1,113 @@
+"""The user of the mixed plan: the commands that operations consist of."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from dataclasses import replace
+
+from daemon.api import catalog as api
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.rpc.write_ids import WriteIds
+from tests.sim.mixed.applications import service_job
+from tests.sim.rpc import sim_client
+
+
+class Refused(Exception):
+    """A command is not possible now, usually because of another operation."""
+
+
+class Operator:
+    """Tells the checkers of writes and backups what was ordered, and what has reported success."""
+
+    def __init__(self, observer, writes, backups):
+        self.observer = observer
+        self.cluster = observer.cluster
+        self.world = observer.world
+        self.timeline = observer.timeline
+        self._writes = writes
+        self._backups = backups
+        self._numbers = itertools.count(1)
+        self._client = None
+
+    async def connect(self):
+        self._client = sim_client(self.cluster.users.servers)
+        await self._client.start()
+
+    async def call(self, operation, request):
+        """Repeat the call until a server responds. Raises: Refused."""
+        if isinstance(request, api.Write):
+            request = WriteIds(f"operator{next(self._numbers)}").sign(request)
+        while True:
+            try:
+                return await self._client.call(operation, request)
+            except (Conflict, InvalidInput, NotFound) as error:
+                raise Refused(f"{operation.name}: {error}") from error
+            except EncampError:
+                await asyncio.sleep(1.0)
+
+    def instance(self, app, number):
+        """One of the running instances, chosen by its index. Raises: Refused."""
+        tasks = sorted(self.observer.running(app.name), key=lambda task: task.config.alloc_name)
+        if not tasks:
+            raise Refused(f"{app.name} has no instance")
+        return tasks[number % len(tasks)]
+
+    def node_of(self, app, number):
+        machine = self.instance(app, number).machine
+        return next(node for node in self.cluster.nodes if node.machine is machine)
+
+    async def run_job(self, job):
+        await self.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job))
+
+    async def purge_job(self, job_id):
+        await self.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=job_id, purge=True))
+
+    async def deploy(self, app, **changes):
+        """Submit a new release, which replaces all instances."""
+        await self.run_job(service_job(replace(app, release=next(self._numbers), **changes)))
+
+    async def latest_deployment(self, app):
+        response = await self.call(api.JOB_LATEST_DEPLOYMENT, api.IdQuery(id=app.name))
+        if response.deployment is None:
+            raise Refused(f"{app.name} has no deployment")
+        return response.deployment
+
+    async def put_variable(self, app, password="first"):
+        request = api.VariablePutRequest(path=app.variable, items={"password": password})
+        await self.call(api.VARIABLE_PUT, request)
+
+    async def back_up(self, app, index):
+        """Back up all volumes of an instance. Raises: Refused."""
+        volumes = app.volumes(index)
+        ordered_s = self.observer.now_s
+        expected = self._backups.rows_of(volumes)
+        for volume in volumes:
+            with self.timeline.during("backup", volume), self.timeline.during("backup", app.name):
+                await self.operate(api.VOLUME_BACKUP, api.VolumeWrite(id=volume))
+        self._backups.backup_succeeded(app.name, expected, ordered_s)
+
+    async def restore(self, app, index, *, force=False):
+        """Restore the newest snapshots of all volumes of an instance. Raises: Refused."""
+        for volume in app.volumes(index):
+            with self.timeline.during("restore", volume):
+                self._writes.restore_ordered(volume, force=force)
+                await self.operate(api.VOLUME_RESTORE, api.VolumeRestoreRequest(id=volume, force=force))
+                self._writes.restore_succeeded(volume)
+
+    async def operate(self, operation, request):
+        """Begin a backup, move or restore, and wait for its success. Raises: Refused."""
+        await self.call(operation, request)
+        begun = await self.last_operation(request.id)
+        latest = begun
+        while latest.steps and latest.id == begun.id:
+            await asyncio.sleep(1.0)
+            latest = await self.last_operation(request.id)
+        if latest.id != begun.id or latest.kind not in operation.name.lower():
+            raise Refused(f"another operation on {request.id} hides the result")
+        if latest.error:
+            raise Refused(f"the {latest.kind} of {request.id} has failed: {latest.error}")
+
+    async def last_operation(self, volume):
+        response = await self.call(api.VOLUME_GET, api.IdQuery(id=volume))
+        return response.volume.operation

@@ -1,0 +1,62 @@
+"""The proxy of an ingress node. It has the routes that its agent has last received, also while that agent is away."""
+
+from __future__ import annotations
+
+import asyncio
+
+from daemon.api import catalog as api
+from daemon.model.errors import EncampError
+from daemon.model.ingress import IngressReport
+from daemon.model.policies import SECOND
+
+_WAIT_S = 10
+
+
+class SimProxy:
+    def __init__(self, node):
+        self.name = node.name
+        self._world = node.world
+        self._identity = node.identity
+        self._frontends = ()
+        self._pools = {}
+
+    async def follow(self, client):
+        """Runs in the agent's process, like `watch` in daemon/node/ingress.py."""
+        table = api.IngressWatchResponse()
+        while True:
+            request = api.IngressWatchRequest(
+                node_id=self._identity.node_id,
+                secret_id=self._identity.secret_id,
+                config_version=table.config_version,
+                pools_version=table.pools_version,
+                report=IngressReport(version=table.config_version),
+                max_query_time_ns=_WAIT_S * SECOND,
+            )
+            try:
+                table = await client.call(api.NODE_WATCH_INGRESS, request, timeout_s=_WAIT_S + 5)
+            except EncampError:
+                await asyncio.sleep(1.0)
+                continue
+            if table.config is not None:
+                self._frontends = table.config.frontends
+            if table.pools is not None:
+                self._pools = table.pools
+
+    def targets(self, host, path):
+        """The tasks that a request may be sent to: for each address, the last one that has listened there."""
+        matching = [
+            frontend
+            for frontend in self._frontends
+            if frontend.route.host == host and path.startswith(frontend.route.path)
+        ]
+        if not matching:
+            return []
+        frontend = max(matching, key=lambda frontend: len(frontend.route.path))
+        tasks = []
+        for upstream in self._pools.get(frontend.pool, ()):
+            task = self._world.port_owners.get((upstream.address, upstream.port))
+            if task is None:
+                self._world.violated(f"{host} leads to {upstream}, where nothing has ever listened")
+            elif not upstream.is_canary:
+                tasks.append(task)
+        return tasks

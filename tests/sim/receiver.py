@@ -1,0 +1,50 @@
+"""The other end of a notifier's webhook."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+URL = "http://receiver.invalid"
+
+
+class Receiver:
+    """Keeps the open alerts. Each must be reported once, and may be resolved only while it is open."""
+
+    def __init__(self, world):
+        self._world = world
+        #: id -> the alert, as the webhook's JSON has it.
+        self.firing = {}
+        #: the functions that are called with each alert of a new message.
+        self.on_alert = []
+        self._message_ids = set()
+        self._times_fired = Counter()
+
+    def relapses(self, alert_id):
+        return self._times_fired[alert_id] - 1
+
+    async def receive(self, order):
+        """Returns the error of the delivery, which is empty."""
+        message = order["payload"]
+        if message["id"] in self._message_ids:
+            return ""
+        self._message_ids.add(message["id"])
+        for alert in message["alerts"]:
+            self._record(alert)
+        for alert in message["alerts"]:
+            for listener in self.on_alert:
+                listener(alert)
+        return ""
+
+    def _record(self, alert):
+        id_ = alert["id"]
+        self._world.note("MESSAGE", alert["status"], id_, alert["summary"])
+        self._world.saw(f"{id_} {alert['status']}")
+        if alert["status"] == "firing":
+            if id_ in self.firing:
+                self._world.violated(f"{id_} was reported twice")
+            self.firing[id_] = alert
+            self._times_fired[id_] += 1
+        elif alert["status"] == "resolved":
+            if id_ not in self.firing:
+                self._world.violated(f"{id_} was resolved, but not firing")
+            self.firing.pop(id_, None)
