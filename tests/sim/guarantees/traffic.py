@@ -22,9 +22,26 @@ class TrafficChecker:
         #: (ingress node, volume) -> the newest instance with that volume that the node has sent requests to.
         self._newest = {}
         observer.on_sample.append(self._sample)
+        observer.world.on_stop_signal.append(self._check_withdrawn)
+
+    def _check_withdrawn(self, task):
+        """An instance leaves its routes before it gets its signal. A sample could miss the gap."""
+        observer = self._observer
+        if not task.responds or not observer.is_calm:
+            return
+        for job_id, host, path in self._urls:
+            if any(task in proxy.targets(host, path) for proxy in self._proxies()):
+                during = {f"stopped-by-{observer.records.stop_reason(task)}"}
+                message = f"{host}{path} leads to {task}, which is being stopped"
+                observer.report(
+                    1, "route-to-dead-instance", job_id, message, since_s=observer.now_s, during=during
+                )
+
+    def _proxies(self):
+        return [node.proxy for node in self._observer.cluster.nodes if node.has_power]
 
     def _sample(self):
-        proxies = [node.proxy for node in self._observer.cluster.nodes if node.has_power]
+        proxies = self._proxies()
         for job_id, host, path in self._urls:
             url = host + path
             refusing = []
