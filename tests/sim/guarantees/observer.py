@@ -106,14 +106,18 @@ class Observer:
             self.timeline.mark(fault, MACHINES)
             if fault != "power-loss":
                 self.last_fault_s = self.now_s
-        without_power = [node for node in self.cluster.nodes if not node.has_power]
-        if without_power != self._without_power:
-            self._without_power = without_power
-            self.last_fault_s = self.now_s
+        self.note_power()
         if self.is_calm:
             self.last_calm_s = self.now_s
         for check in self.on_sample:
             check()
+
+    def note_power(self):
+        """A node that has lost or regained its power ends the calm."""
+        without_power = [node for node in self.cluster.nodes if not node.has_power]
+        if without_power != self._without_power:
+            self._without_power = without_power
+            self.last_fault_s = self.now_s
 
     def _faults(self):
         """The present faults, each with the name of its machine."""

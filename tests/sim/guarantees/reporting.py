@@ -59,6 +59,8 @@ class ReportingChecker:
     def status_shown(self, job_id, health):
         """A user has run `job status`."""
         self._shown[job_id] = health
+        # a node may have booted since the last sample
+        self._observer.note_power()
         if health == "healthy" and self._observer.missing(job_id) and self._has_lasted(job_id, NOTICE_S):
             self._report_outage("healthy-in-outage", job_id, "it is shown as healthy", health)
 
