@@ -83,7 +83,7 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
         return {
             "listen": [host_port(settings.address, port)],
             "routes": [
-                _when(paths.HAS_DOT_SEGMENT, _respond(400, 'A path must not have a segment "." or "..".\n')),
+                _when(paths.REFUSED, _respond(400, paths.REFUSAL)),
                 *paths.merge_leading_slashes(frontend.route for frontend in config.frontends),
                 *routes,
                 {"handle": [_respond(404, "There is no route for this host name and path.\n")]},

@@ -19,10 +19,13 @@ Matcher = dict[str, Any]
 _SEPARATORS = r"((;.*)?[/\\])+"
 _END_OF_SEGMENT = r"([/\\;]|$)"
 
-#: an expression, because `path_regexp` sees only the cleaned path, and `vars_regexp` expands the `{braces}` in a path.
-HAS_DOT_SEGMENT: Matcher = {
-    "expression": r'{http.request.uri.path}.matches(r"[/\\]\.\.?' + _END_OF_SEGMENT + '")'
-}
+# not `path_regexp`, which sees only the cleaned path, or `vars_regexp`, which expands the `{braces}` in a path
+_HAS_DOT_SEGMENT = r'{http.request.uri.path}.matches(r"[/\\]\.\.?' + _END_OF_SEGMENT + '")'
+# for Caddy, a target such as `x:http://host/admin` has no path, and it forwards all that follows the first colon
+_HAS_NO_PATH = '!{http.request.uri}.startsWith("/")'
+
+REFUSED: Matcher = {"expression": f"{_HAS_NO_PATH} || {_HAS_DOT_SEGMENT}"}
+REFUSAL = 'A path must begin with "/", and must not have a segment "." or "..".\n'
 
 
 def merge_leading_slashes(routes: Iterable[Route]) -> list[dict[str, Any]]:

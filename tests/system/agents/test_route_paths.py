@@ -93,6 +93,10 @@ def test_a_protected_path_is_protected_in_every_spelling(machines):
         assert shop.once(path).get("path") == path
     for path in ("/admin;a", "/admin/OPEN", "/admin/a%2Fb"):
         assert shop.once(path, **PASSWORD).get("path") == path
+    for target in ("x:http://shop.example.com/admin", "x:admin", "http:\\admin", "*"):
+        assert shop.once(target)["status"] == 400, target
+    for target in ("http://shop.example.com/admin", "x:/admin", "http://shop.example.com//admin"):
+        assert shop.once(target)["status"] == 401, target
     assert shop.once("///a%2Fb//c?d//e")["path"] == "/a%2Fb//c?d//e"
     assert shop.once("/tls;a")["location"] == "https://shop.example.com/tls;a"
     secure = Browser(desk, node, ca=node.as_root("ingress", "ca"))
