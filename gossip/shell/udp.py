@@ -143,9 +143,13 @@ class UdpTransport:
             writer.transport.abort()
             return
         self._inbound += 1
-        if self._scope.spawn(self._serve(reader, writer), "inbound") is None:
+        task = self._scope.spawn(self._serve(reader, writer), "inbound")
+        if task is None:
             self._inbound -= 1
             writer.transport.abort()
+        else:
+            # a task that is cancelled before its first step runs no `finally`
+            task.add_done_callback(lambda _: writer.transport.abort())
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         peer = writer.get_extra_info("peername") or ("", 0)
@@ -208,13 +212,19 @@ class UdpTransport:
             asyncio.get_running_loop().remove_reader(self._packets.fileno())
             self._packets.close()
             self._packets = None
-        if self._server is not None:
-            self._server.close()
-            self._server = None
-        if self._streams is not None:
-            self._streams.close()
-            self._streams = None
-        await self._scope.close()
+        try:
+            if self._streams is not None:
+                # asyncio leaks a stream that it has just accepted if the server closes before the next iteration
+                asyncio.get_running_loop().remove_reader(self._streams.fileno())
+                await asyncio.sleep(0)
+        finally:
+            if self._server is not None:
+                self._server.close()
+                self._server = None
+            if self._streams is not None:
+                self._streams.close()
+                self._streams = None
+            await self._scope.close()
 
 
 async def _close(writer: asyncio.StreamWriter) -> None:

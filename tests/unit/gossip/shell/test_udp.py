@@ -7,6 +7,7 @@ import base64
 import random
 import socket
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -221,6 +222,21 @@ async def test_streams_leave_a_process_with_few_files_most_of_them(monkeypatch: 
         for _, writer in held:
             writer.close()
         await transport.close()
+
+
+@pytest.mark.parametrize("iterations", range(8))
+async def test_a_stream_that_arrives_while_the_transport_closes_is_closed_too(iterations: int) -> None:
+    loop = asyncio.get_running_loop()
+    transport = UdpTransport("127.0.0.1", 0, stream_timeout_s=600)
+    address = await transport.open(lambda data, peer: None, None, b"")
+    with socket.create_connection(address) as client:
+        # asyncio takes several iterations of its loop to accept a stream
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        await transport.close()
+        client.setblocking(False)
+        with suppress(ConnectionResetError):
+            assert await asyncio.wait_for(loop.sock_recv(client, 1), 10) == b""
 
 
 async def test_joins_say_why_they_failed(members: list[Gossip]) -> None:
