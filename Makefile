@@ -35,6 +35,8 @@ $(VENV)/.base: setup.cfg pyproject.toml | $(BIN)/python
 $(VENV)/.test: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp and the tools for tests into $(VENV) ..."
 	@$(INSTALL) -e '.[test]'
+	@# otherwise all workers would compile these at the same time
+	@$(BIN)/python -c 'import daemon.agent.agent, daemon.server.server, daemon.node.agent, daemon.http.__main__, tui.app'
 	@touch $(VENV)/.base $@
 
 $(VENV)/.dev: setup.cfg pyproject.toml | $(BIN)/python

@@ -14,5 +14,6 @@ def test_a_cluster_survives(name):
     check(0, name)
 
 
+@pytest.mark.thorough
 def test_overlapping_operations_keep_the_guarantees():
     assert check(1, "mixed_alone").operations > 5
