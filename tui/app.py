@@ -179,12 +179,19 @@ class Tui(ObjectActions):
     def on_frame(self, frame: ViewFrame) -> None:
         """New data has come. From any thread."""
         if self._loop is not None:
-            self._loop.call_soon_threadsafe(self._show, frame)
+            self._loop.call_soon_threadsafe(self._or_crash, self._show, frame)
 
     def on_lost(self, why: str) -> None:
         """The connection is lost. From any thread."""
         if self._loop is not None:
-            self._loop.call_soon_threadsafe(self._lose, why)
+            self._loop.call_soon_threadsafe(self._or_crash, self._lose, why)
+
+    def _or_crash(self, callback: Callable[..., None], argument: object) -> None:
+        """The event loop would only log an error, where nobody sees it, and the page would show old data for ever."""
+        try:
+            callback(argument)
+        except Exception as error:
+            self._handle_exception(error)
 
     def _show(self, frame: ViewFrame) -> None:
         self.lost = ""
@@ -193,7 +200,7 @@ class Tui(ObjectActions):
         self._received_at = time.monotonic()
         self.frame = frame
         self.read_only = self._read_only_flag or frame.read_only
-        if self.page is not None:
+        if self.page is not None and self.page.is_open:
             self.page.on_frame(frame)
 
     def _lose(self, why: str) -> None:

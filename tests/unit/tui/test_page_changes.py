@@ -32,6 +32,28 @@ async def test_the_connection_is_lost_while_the_tab_changes():
         assert "billing.group[0]" in seen(app)
 
 
+@pytest.mark.sampled
+@pytest.mark.parametrize("first", ["nodes", "jobs", "allocs", "deployments"])
+async def test_data_arrives_while_the_tab_changes(first):
+    async with stage(first=first) as hands:
+        app = hands.app
+        await hands.press("enter")
+        before = hands.lines[1]
+        for _ in app.page.panes:
+            await at_every_step(app.page.action_next_tab(), lambda: app._show(app.frame))
+        await hands.settle()
+        assert hands.lines[1] == before
+
+
+async def test_an_error_in_showing_new_data_ends_the_ui(monkeypatch):
+    with pytest.raises(ZeroDivisionError):
+        async with stage(first="jobs") as hands:
+            monkeypatch.setattr(hands.app.page, "on_frame", lambda frame: 1 / 0)
+            hands.app.on_frame(hands.app.frame)
+            await asyncio.sleep(1)
+    assert hands.app.return_code == 1
+
+
 @pytest.mark.parametrize("first", ["overview", "jobs", "topology", "events"])
 async def test_data_arrives_while_a_page_closes_and_the_next_one_opens(first):
     async with stage(first=first) as hands:
