@@ -288,7 +288,7 @@ class Keeper:
         hint = f"; see {self.directory / protocol.LOG_NAME}"
         state = ""
         if pid and _state_of(pid) == "T":
-            state, hint = " and is stopped", f"; resume it with `kill -CONT {pid}`"
+            state, hint = " is stopped and", f"; resume it with `kill -CONT {pid}`"
         detail = f" ({why})" if why else ""
         return SupervisorUnavailable(
             f"the supervisor of {self.directory} (pid {pid}){state} {what} within {seconds:g} s{detail}{hint}"
