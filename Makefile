@@ -133,7 +133,7 @@ soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 chaos: $(VENV)/.test  ## judge a cluster on real machines under operations and faults; needs root: ROUND=names, MINUTES=10, SEED=n, ENCAMP=version, OUT=DIR
 	@contrib/dev/prepare-machine systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs curl \
 		openssl python3 restic postgresql caddy pebble dnsmasq-base musl-tools libc6-dev
-	@$(BIN)/python -m tests.chaos --cache "$(CACHE)/chaos" $(if $(ROUND),--round="$(ROUND)") $(if $(MINUTES),--minutes="$(MINUTES)") \
+	@exec $(BIN)/python -m tests.chaos --cache "$(CACHE)/chaos" $(if $(ROUND),--round="$(ROUND)") $(if $(MINUTES),--minutes="$(MINUTES)") \
 		$(if $(SEED),--seed="$(SEED)") $(if $(ENCAMP),--encamp="$(ENCAMP)") $(if $(OUT),--out="$(OUT)")
 
 mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests miss: FILE=path, TESTS="paths"

@@ -11,16 +11,14 @@ import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.chaos import installation, network, report
-from tests.chaos.cluster import Cluster
-from tests.chaos.play import Result, play
+from tests.chaos import installation
 from tests.chaos.programs import Failure
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
-from tests.chaos.sandbox import PATH, Cgroup, sandboxed
+from tests.chaos.runner import Run
+from tests.chaos.sandbox import PATH, sandboxed
 from tests.support import known_failures
 
 _PROGRAMS = (
@@ -48,8 +46,9 @@ def main() -> int:
         if options.out:
             options.out.mkdir(parents=True, exist_ok=True)
         own = str(Path(sys.executable).with_name("encamp"))
-        options.installation = installation.find(options.encamp or own, options.cache)
-        return sandboxed(partial(_run, options, rounds))
+        judged = installation.find(options.encamp or own, options.cache)
+        run = Run(judged, options.known, is_checkout=not options.encamp, out=options.out)
+        return sandboxed(partial(run.play_all, rounds))
     except (Failure, ValueError, OSError) as error:
         parser.error(str(error))
     except KeyboardInterrupt:
@@ -90,69 +89,6 @@ def _check_computer() -> None:
     missing = [name for name in _PROGRAMS.split() if not shutil.which(name, path=PATH)]
     if missing:
         raise Failure(f"install these programs first: {' '.join(missing)}")
-
-
-def _run(options: argparse.Namespace, rounds: Iterable[Round], cgroup: Cgroup) -> int:
-    results: list[Result] = []
-    failed = 0
-    try:
-        network.create()
-        with ExitStack() as cleanup:
-            cluster = _new_cluster(options, cgroup, cleanup)
-            for round_ in rounds:
-                if results and not results[-1].is_clean:
-                    cleanup.close()
-                    cluster = _new_cluster(options, cgroup, cleanup)
-                print(f"{_clock()} round {round_}")
-                results.append(play(cluster, round_))
-                if not _judge(options, results[-1]):
-                    failed += 1
-    except Failure as failure:
-        print(f"cannot go on: {failure}\nOUT=DIR keeps the journals of the machines")
-        return 2
-    finally:
-        print("", *report.table(results, options.known), sep="\n")
-    print(f"{len(results) - failed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
-def _new_cluster(options: argparse.Namespace, cgroup: Cgroup, cleanup: ExitStack) -> Cluster:
-    print(f"{_clock()} setting up a cluster with {options.installation.command}")
-    cluster = Cluster(options.installation, cgroup, cleanup)
-    if options.out:
-        cleanup.callback(_save_journals, cluster, options.out)
-    cluster.set_up()
-    return cluster
-
-
-def _judge(options: argparse.Namespace, result: Result) -> bool:
-    """Print what the round has found, and return whether it has passed."""
-    violations = result.timeline.violations
-    # the list describes this checkout, and another version need not have its faults
-    fixed = [] if options.encamp else report.fixed(result, options.known)
-    lines = list(report.findings(result, options.known))
-    lines += [
-        f"ERROR: not shown any more, so delete it from tests/known_failures.toml: {entry.fault}"
-        for entry in fixed
-    ]
-    history = list(report.history(result.timeline))
-    if options.out:
-        with (options.out / "timelines.txt").open("a") as file:
-            print(f"round {result.round}, until {_clock()}", *lines, *history, "", sep="\n", file=file)
-    if lines:
-        print(*(f"  {line}" for line in lines + history), sep="\n")
-    return not fixed and not known_failures.unexplained(violations, options.known)
-
-
-def _save_journals(cluster: Cluster, directory: Path) -> None:
-    for machine in cluster.machines:
-        with (directory / f"{machine.name}.log").open("a") as file:
-            file.write(machine.journal())
-
-
-def _clock() -> str:
-    """In UTC, as in the journals."""
-    return time.strftime("%H:%M:%S", time.gmtime())
 
 
 if __name__ == "__main__":

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 import re
 import socket
 import tempfile
 from contextlib import suppress
+from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 import psutil
 
 from tests.chaos.clients import NOTES, SHOP
-from tests.chaos.cluster import TASKS, VOLUMES, Cluster, postgres_programs
+from tests.chaos.cluster import VOLUMES, Cluster, postgres_programs
 from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
 from tests.chaos.programs import Failure, retry, run
 from tests.chaos.sandbox import WORK
@@ -21,7 +24,7 @@ def rows(cluster: Cluster) -> None:
     """The database has every order that it has acknowledged, but for those that a restore has undone."""
     clients = cluster.clients
     written = set(clients.orders)
-    stored = _compare(cluster, 4, "db", f"{SHOP}/orders", written)
+    stored = _compare(cluster, 4, "db", f"{SHOP}/orders", written, "in the table")
     if stored & clients.undone_orders:
         cluster.timeline.report(4, "not-restored", "db", "it still has rows from after the restored backup")
     # each loss is reported in one round only
@@ -29,15 +32,19 @@ def rows(cluster: Cluster) -> None:
     clients.undone_orders -= stored
 
 
-def mounts(cluster: Cluster) -> None:
-    """Every mount of the Compose project has every note that was written to it."""
+def mounts(cluster: Cluster, allocations: set[str]) -> None:
+    """Every mount of the Compose project has all notes. `allocations`: the project's, when the round began."""
+    is_replaced = cluster.values_in("notes", "NOMAD_ALLOC_ID") != allocations
+    where = "in a new allocation" if is_replaced else "in the same allocation"
     for file, notes in cluster.clients.notes.items():
         written = set(notes)
-        stored = _compare(cluster, 5, f"notes:{file}", NOTES + file, written)
+        stored = _compare(cluster, 5, f"notes:{file}", NOTES + file, written, where)
         notes.difference_update(written - stored)
 
 
-def _compare(cluster: Cluster, guarantee: int, subject: str, url: str, written: set[int]) -> set[int]:
+def _compare(
+    cluster: Cluster, guarantee: int, subject: str, url: str, written: set[int], where: str
+) -> set[int]:
     """Report the written numbers that the page lacks, and return those that it has."""
     try:
         page = retry(lambda: cluster.clients.fetch(url, cluster.machines[0]), 20)
@@ -46,17 +53,16 @@ def _compare(cluster: Cluster, guarantee: int, subject: str, url: str, written: 
         return written
     stored = set(map(int, re.findall(r"\d+", page)))
     if written - stored:
-        message = f"{len(written - stored)} of {len(written)} acknowledged writes are gone"
+        message = f"{len(written - stored)} of {len(written)} acknowledged writes are missing {where}"
         cluster.timeline.report(guarantee, "lost-write", subject, message)
     return stored
 
 
 def single_writer(cluster: Cluster) -> None:
     """PostgreSQL never runs twice."""
-    servers = [process for machine in cluster.machines for process in machine.processes(TASKS["db"])]
     containers = set()
     # only after the whole scan, so that a server and its successor are not both counted
-    for process in servers:
+    for process in cluster.processes_of("db"):
         with suppress(OSError, psutil.Error):
             if process.name() == "postgres":
                 containers.add(Path(f"/proc/{process.pid}/ns/mnt").readlink())
@@ -65,17 +71,14 @@ def single_writer(cluster: Cluster) -> None:
         cluster.timeline.report(4, "two-writers", "db", f"PostgreSQL runs {len(containers)} times")
 
 
-def backup(cluster: Cluster, acknowledged: set[int]) -> None:
-    """Plain restic restores the newest snapshots to a database that starts, and that has these orders."""
-    repositories = {volume: cluster.read(f"volume backups -password {volume}")[0] for volume in VOLUMES}
+def backup(cluster: Cluster, began: datetime, acknowledged: set[int]) -> None:
+    """Plain restic restores snapshots from after `began` to a database that starts, and that has these orders."""
     with tempfile.TemporaryDirectory(dir=WORK) as directory:
         place = Path(directory)
         place.chmod(0o755)
         try:
-            for volume, repository in repositories.items():
-                location = repository["Repository"].replace(SHARE, str(cluster.share))
-                restic = ("restic", "--no-cache", "--no-lock", "--repo", location)
-                run(*restic, "restore", "latest", "--target", place / volume, stdin=repository["Password"])
+            for volume in VOLUMES:
+                _restore(cluster, volume, began, place / volume)
             lost = acknowledged - _orders_in(place)
         except Failure as failure:
             cluster.timeline.report(4, "unusable-backup", "db", str(failure))
@@ -85,6 +88,25 @@ def backup(cluster: Cluster, acknowledged: set[int]) -> None:
         cluster.timeline.report(4, "incomplete-backup", "db", message)
     else:
         cluster.timeline.remark(f"the backup has all {len(acknowledged)} rows")
+
+
+def _restore(cluster: Cluster, volume: str, began: datetime, target: Path) -> None:
+    [repository] = cluster.read(f"volume backups -password {volume}")
+    location = repository["Repository"].replace(SHARE, str(cluster.share))
+    restic = partial(
+        run,
+        "restic",
+        "--password-file=/dev/stdin",
+        "--no-cache",
+        "--no-lock",
+        "--repo",
+        location,
+        stdin=repository["Password"],
+    )
+    snapshots = json.loads(restic("snapshots", "--json"))
+    if not any(datetime.fromisoformat(snapshot["time"]) >= began for snapshot in snapshots):
+        raise Failure(f"the repository of {volume} has no new snapshot")
+    restic("restore", "latest", "--target", target)
 
 
 def _orders_in(restored: Path) -> set[int]:

@@ -30,8 +30,8 @@ NOTES = "https://notes.example.com/cgi-bin/notes"
 _NOTE_FILES = ("/volume/notes", "/anonymous/notes", "/uploads/notes", "/settings/notes", "/notes.db")
 _API_PORT = 4646
 _TIMEOUT_S = 15
-#: the worker calls every second, and the report every minute; one of its launches may be lost.
-_SILENCE_S = {"worker": 10, "report": 135}
+#: the worker calls every second, and the report every 20 s; a brief fault may cost some of its launches.
+_SILENCE_S = {"worker": 10, "report": 120}
 
 
 class Repeated(Meanwhile):
@@ -163,18 +163,20 @@ class Clients:
 
     def _expect_call(self, job: str) -> None:
         now_s = self.timeline.now_s()
-        is_late = self.outside.silence_s(job) > _SILENCE_S[job]
+        is_late = time.monotonic() - self.outside.called_s[job] > _SILENCE_S[job]
         error = f"no call for over {_SILENCE_S[job]} s" if is_late else ""
         self.timeline.requests.append(Request(now_s, now_s, job, error))
+
+    def list_jobs(self, machine: Machine) -> Any:
+        """From that machine's HTTP API. Raises: Failure."""
+        return json.loads(self.fetch(f"https://{machine.private_address}:{_API_PORT}/v1/jobs", machine))
 
     def _read_health(self) -> None:
         timeline = self.timeline
         for machine in list(self.ingresses):
             with suppress(Failure):
-                jobs = json.loads(
-                    self.fetch(f"https://{machine.private_address}:{_API_PORT}/v1/jobs", machine)
-                )
-                timeline.health += [Health(timeline.now_s(), job["ID"], job["Health"]) for job in jobs]
+                for job in self.list_jobs(machine):
+                    timeline.health.append(Health(timeline.now_s(), job["ID"], job["Health"]))
                 return
 
     def _receive(self, alert: dict[str, Any]) -> None:

@@ -12,6 +12,8 @@ from functools import partialmethod
 from pathlib import Path
 from typing import Any
 
+import psutil
+
 from tests.chaos import network, outside
 from tests.chaos.checks import RECOVERY_S
 from tests.chaos.clients import SHOP, Clients
@@ -31,7 +33,8 @@ TASKS = {
 }
 #: the volumes of the database.
 VOLUMES = ("wal", "pg")
-SHOP_COUNT = 3
+#: how many allocations each service has at rest.
+COUNTS = {"shop": 3, "db": 1, "notes": 2, "worker": 1}
 
 _HERE = Path(__file__).parent
 
@@ -94,8 +97,6 @@ class Cluster:
             if not wait_until(self.is_whole, 120):
                 errors = {request.job: request.error or "served" for request in self.timeline.requests}
                 raise Failure(f"the jobs were deployed, but do not all serve their clients: {errors}")
-            if not wait_until(lambda: self.timeline.health, 60):
-                raise Failure("no server lists the jobs over HTTP")
         # the rounds meet a cluster that has been running for a while
         at_once(Machine.sync, self.machines)
 
@@ -163,6 +164,17 @@ class Cluster:
 
     # ---- what is true ----
 
+    def processes_of(self, job: str) -> set[psutil.Process]:
+        return {process for machine in self.machines for process in machine.processes(TASKS[job])}
+
+    def values_in(self, job: str, variable: str) -> set[str]:
+        """The values that an environment variable has in the job's processes."""
+        values = set()
+        for process in self.processes_of(job):
+            with suppress(psutil.Error, OSError, KeyError):
+                values.add(process.environ()[variable])
+        return values
+
     def hosts_of(self, job: str) -> list[Machine]:
         return [machine for machine in self.machines if machine.processes(TASKS[job])]
 
@@ -175,7 +187,7 @@ class Cluster:
                 raise Failure(f"{job} runs on no machine")
             return hosts[0]
 
-        return retry(find, 120)
+        return retry(find, 240)
 
     def victim(self) -> Machine:
         if self.target != "leader":
@@ -188,9 +200,17 @@ class Cluster:
         """The jobs that cannot run without this machine's data. One without a process may be anywhere."""
         return tuple(job for job in ("db", "notes") if self.hosts_of(job) in ([machine], []))
 
+    def instances(self) -> dict[str, int]:
+        """How many allocations of each service have a process; for the shop, how many respond if that is too few."""
+        running = {job: len(self.values_in(job, "NOMAD_ALLOC_ID")) for job in TASKS}
+        responding = self.clients.shop_instances()
+        if responding < COUNTS["shop"]:
+            running["shop"] = responding
+        return running
+
     def is_whole(self) -> bool:
-        """Whether every job serves, and the shop with all its instances."""
-        return all(map(self.clients.is_served, JOBS)) and self.clients.shop_instances() == SHOP_COUNT
+        """Whether every job serves, with the right number of instances."""
+        return all(map(self.clients.is_served, JOBS)) and self.instances() == COUNTS
 
     # ---- steps ----
 

@@ -39,6 +39,7 @@ def find(name: str, cache: Path) -> Installation:
 
 def _compile(python: Path, directories: list[Path]) -> None:
     """The machines cannot cache bytecode there, so each of their processes would compile all that it imports."""
+    print(f"compiling the bytecode of {python.parents[1]} ...")
     sources = [directory / name for directory in directories for name in ("daemon", "plugins", "gossip")]
     trees = [python.parents[1] / "lib", *filter(Path.is_dir, sources)]
     with suppress(Failure):  # some packages have files for other versions of Python

@@ -15,7 +15,7 @@ import psutil
 
 from tests.chaos import network
 from tests.chaos.installation import Installation
-from tests.chaos.programs import Failure, retry, run
+from tests.chaos.programs import Failure, Refusal, retry, run
 from tests.chaos.sandbox import Cgroup
 from tests.support.disks import Disk
 
@@ -163,7 +163,7 @@ class Machine:
         """Run a command as root, in the share. Raises: Failure."""
         first = self.processes()[:1]
         if not first:
-            raise Failure(f"{self.name} is off")
+            raise Refusal(f"{self.name} is off")
         inside = ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
         return run(*words, prefix=inside, timeout_s=timeout_s)
 

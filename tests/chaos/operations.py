@@ -4,16 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 
 from tests.chaos import audits
 from tests.chaos.checks import RESTART_S
-from tests.chaos.cluster import SHOP_COUNT, TASKS, VOLUMES, Cluster
+from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
 from tests.chaos.machine import NO_PUBLIC_FORWARDING, Machine
-from tests.chaos.programs import Failure, pause, wait_until
+from tests.chaos.programs import Refusal, expect, pause, retry, wait_until
 
 
 def quiet(_: Cluster) -> None:
     pause(60)
+
+
+def _wait_for_version(cluster: Cluster, job: str) -> None:
+    version = str(cluster.versions[job])
+    expect(f"only version {version} of {job} to run", lambda: cluster.values_in(job, "VERSION") == {version})
 
 
 # ---- the replicated application ----
@@ -38,23 +44,21 @@ def _wait_for_canary(cluster: Cluster) -> None:
         pause(2)
         return cluster.read("job deployments -latest shop")["TaskGroups"]["web"]["HealthyAllocs"] > 0
 
-    if not wait_until(is_healthy, 180):
-        raise Failure("the canary did not become healthy within 3 minutes")
+    expect("a healthy canary", is_healthy)
 
 
 def _wait_for_instances(cluster: Cluster, count: int) -> None:
     def is_reached() -> bool:
-        running = sum(len(machine.processes(TASKS["shop"])) for machine in cluster.machines)
-        return running == cluster.clients.shop_instances() == count
+        return len(cluster.processes_of("shop")) == cluster.clients.shop_instances() == count
 
-    if not wait_until(is_reached, 180):
-        raise Failure(f"the shop does not have {count} instances after 3 minutes")
+    expect(f"{count} instances of the shop", is_reached)
 
 
 def deploy(cluster: Cluster) -> None:
     with _changing_shop(cluster, "deploy"):
         cluster.versions["shop"] += 1
         cluster.encamp(_run_shop(cluster))
+        _wait_for_version(cluster, "shop")
 
 
 def canary(cluster: Cluster) -> None:
@@ -63,12 +67,13 @@ def canary(cluster: Cluster) -> None:
         cluster.encamp(_run_shop(cluster, "-detach -var canary=1"))
         _wait_for_canary(cluster)
         cluster.encamp("job promote shop")
+        _wait_for_version(cluster, "shop")
 
 
 def failing_version(cluster: Cluster) -> None:
     """The new version hangs before it listens."""
     with _changing_shop(cluster, "failing-version", alerts=("shop",)):
-        with suppress(Failure):
+        with suppress(Refusal):
             cluster.encamp(_run_shop(cluster, "-var start_s=9999 -var deadline_s=40"))
             cluster.timeline.report(
                 2, "false-success", "shop", "`job run` of a version that never starts exited with 0"
@@ -77,20 +82,23 @@ def failing_version(cluster: Cluster) -> None:
 
 def scale(cluster: Cluster) -> None:
     with _changing_shop(cluster, "scale"):
-        for count in (SHOP_COUNT + 1, SHOP_COUNT - 1):
+        for count in (COUNTS["shop"] + 1, COUNTS["shop"] - 1):
             # it is refused until the deployment of the previous count has ended
             cluster.insist(f"job scale shop {count}")
             _wait_for_instances(cluster, count)
 
 
 def restart(cluster: Cluster) -> None:
+    before = cluster.processes_of("shop")
     with cluster.operation("restart"):
         cluster.encamp("job restart shop")
+        expect("the end of the old processes", lambda: before.isdisjoint(cluster.processes_of("shop")))
 
 
 def edit_route(cluster: Cluster) -> None:
     with _changing_shop(cluster, "edit-route"):
         cluster.encamp(_run_shop(cluster, """-var 'aliases=["www.example.com"]'"""))
+        retry(lambda: cluster.clients.fetch("https://www.example.com/", cluster.machines[0]), 300)
 
 
 def rename_route(cluster: Cluster) -> None:
@@ -115,11 +123,17 @@ def draining(cluster: Cluster, machine: Machine) -> Iterator[None]:
             cluster.insist(f"node drain -disable -yes {machine.name}")
 
 
+def _wait_until_gone(cluster: Cluster, machine: Machine, *jobs: str) -> None:
+    def have_moved() -> bool:
+        return all(hosts and machine not in hosts for hosts in map(cluster.hosts_of, jobs))
+
+    expect(f"{' and '.join(jobs)} to run elsewhere than on {machine.name}", have_moved)
+
+
 def drain(cluster: Cluster) -> None:
     machine = cluster.victim()
     with draining(cluster, machine):
-        if not wait_until(lambda: machine not in cluster.hosts_of("shop"), 240):
-            raise Failure(f"the shop has not left {machine.name} within 4 minutes")
+        _wait_until_gone(cluster, machine, "shop")
 
 
 def evacuate(cluster: Cluster) -> None:
@@ -128,6 +142,7 @@ def evacuate(cluster: Cluster) -> None:
     with cluster.operation("evacuate", interrupts=("worker", *cluster.bound_to(machine))):
         try:
             cluster.encamp(f"node drain -enable -move-volumes -yes {machine.name}")
+            _wait_until_gone(cluster, machine, *TASKS)
         finally:
             cluster.insist(f"node drain -disable -yes {machine.name}")
 
@@ -139,7 +154,10 @@ def rebalance(cluster: Cluster) -> None:
     wait_until(cluster.is_whole, 120)
     pause(10)
     with cluster.operation("rebalance", interrupts=("worker",)):
+        before = cluster.processes_of("shop")
         cluster.encamp("operator rebalance -repair -even -yes")
+        if len(cluster.timeline.steps) == 2:  # beside other work, there may be nothing that can move
+            expect("an instance of the shop to move", lambda: not before <= cluster.processes_of("shop"))
 
 
 def reboot(cluster: Cluster) -> None:
@@ -180,19 +198,22 @@ def _wait_for_orders(cluster: Cluster) -> bool:
 
 
 def move(cluster: Cluster) -> None:
+    source = cluster.host_of("db")
     with cluster.operation("move", interrupts=("db",)):
         cluster.encamp("volume move pg")
+    _wait_until_gone(cluster, source, "db")
     _wait_for_orders(cluster)
 
 
 def backup(cluster: Cluster) -> None:
+    began = datetime.now(UTC)
     acknowledged = set(cluster.clients.orders)
     for volume in VOLUMES:
         with cluster.operation("backup", interrupts=("db",)):
             cluster.encamp(f"volume backup {volume}")
         if not _wait_for_orders(cluster):
             return
-    audits.backup(cluster, acknowledged)
+    audits.backup(cluster, began, acknowledged)
 
 
 def crowded_backup(cluster: Cluster) -> None:
@@ -205,8 +226,7 @@ def _database_stopped(cluster: Cluster, name: str) -> Iterator[None]:
     with cluster.operation(name, interrupts=("db",)):
         try:
             cluster.encamp("job stop -yes db")
-            if not wait_until(lambda: not cluster.hosts_of("db"), 120):
-                raise Failure("PostgreSQL still runs 2 minutes after `job stop`")
+            expect("the end of PostgreSQL", lambda: not cluster.hosts_of("db"))
             yield
         finally:
             cluster.insist("job run -detach db.nomad.hcl")
@@ -216,10 +236,11 @@ def _database_stopped(cluster: Cluster, name: str) -> Iterator[None]:
 def restore(cluster: Cluster) -> None:
     """Back up the stopped database, let it work, and go back to that backup."""
     with _database_stopped(cluster, "cold-backup"):
+        began = datetime.now(UTC)
         acknowledged = set(cluster.clients.orders)
         for volume in VOLUMES:
             cluster.encamp(f"volume backup {volume}")
-    audits.backup(cluster, acknowledged)
+    audits.backup(cluster, began, acknowledged)
     with _database_stopped(cluster, "restore"):
         cluster.clients.undone_orders |= cluster.clients.orders - acknowledged
         cluster.clients.orders &= acknowledged
@@ -231,12 +252,13 @@ def restore(cluster: Cluster) -> None:
 
 
 def _run_notes(cluster: Cluster, name: str, options: str = "") -> None:
+    cluster.versions["notes"] += 1
     with cluster.operation(name, interrupts=("notes",)):
         cluster.insist(f"job run -var VERSION={cluster.versions['notes']} {options} notes/compose.yaml")
+    _wait_for_version(cluster, "notes")
 
 
 def edit_compose(cluster: Cluster) -> None:
-    cluster.versions["notes"] += 1
     _run_notes(cluster, "edit-compose")
 
 

@@ -26,14 +26,11 @@ class Outside(Web):
         self.is_queue_ready = True
         self._on_alert = on_alert
         self._notifications: set[str] = set()
-        # the first launch is not due before the next minute
-        self._called_s = {"worker": -math.inf, "report": time.monotonic()}
-
-    def silence_s(self, job: str) -> float:
-        return time.monotonic() - self._called_s[job]
+        #: when each job has last called.
+        self.called_s = {"worker": -math.inf, "report": -math.inf}
 
     def _call(self, request: Handler) -> Answer:
-        self._called_s[request.path.removeprefix("/")] = time.monotonic()
+        self.called_s[request.path.removeprefix("/")] = time.monotonic()
         self.asked.clear()
         return Answer()
 

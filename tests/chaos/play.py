@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from functools import partial
 from typing import NamedTuple
 
 from tests.chaos import audits, checks
 from tests.chaos.clients import Repeated
-from tests.chaos.cluster import SHOP_COUNT, Cluster
-from tests.chaos.programs import Failure, at_once, pause, wait_until
+from tests.chaos.cluster import COUNTS, Cluster
+from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, wait_until
 from tests.chaos.rounds import ACTIONS, Round
 from tests.chaos.timeline import JOBS, Timeline
 
@@ -31,14 +32,15 @@ class Result(NamedTuple):
 def play(cluster: Cluster, round_: Round) -> Result:
     timeline = cluster.clients.timeline = Timeline()
     cluster.target = round_.target
+    allocations = cluster.values_in("notes", "NOMAD_ALLOC_ID")
     with cluster.clients.watching(), Repeated(partial(audits.single_writer, cluster), 2):
         at_once(partial(_act, cluster, round_), round_.actions)
-        is_clean = _recovers(cluster) and _resolves_alerts(cluster)
+        is_clean = _recovers(cluster) and _servers_respond(cluster) and _resolves_alerts(cluster)
         # a job that does not serve has been reported already
         if cluster.clients.is_served("db"):
             audits.rows(cluster)
         if cluster.clients.is_served("notes"):
-            audits.mounts(cluster)
+            audits.mounts(cluster, allocations)
         audits.ports(cluster)
     timeline.violations += checks.violations(timeline)
     return Result(round_, timeline, timeline.now_s(), is_clean)
@@ -50,20 +52,36 @@ def _act(cluster: Cluster, round_: Round, name: str) -> None:
         ACTIONS[name].run(cluster)
     except Failure as failure:
         cluster.timeline.remark(f"{name} has failed: {failure}")
-        # beside another action, an honest refusal is a correct outcome
-        if len(round_.actions) == 1:
+        if len(round_.actions) == 1 or not isinstance(failure, Refusal):
             cluster.timeline.report(1, "failed-action", name, str(failure))
+        else:
+            print(f"  {name} was refused: {failure}")
 
 
 def _recovers(cluster: Cluster) -> bool:
+    ended_s = time.monotonic()
     # what the last command has ordered may not have reached the clients yet
     pause(12)
+    wait_until(lambda: cluster.clients.outside.called_s["report"] > ended_s, _WATCH_S)
     if wait_until(cluster.is_whole, _WATCH_S):
         return True
     if all(map(cluster.clients.is_served, JOBS)):
-        message = f"{cluster.clients.shop_instances()} instances respond instead of {SHOP_COUNT}"
-        cluster.timeline.report(3, "wrong-count", "shop", message)
+        for job, count in cluster.instances().items():
+            if count != COUNTS[job]:
+                cluster.timeline.report(
+                    3, "wrong-count", job, f"it has {count} instances instead of {COUNTS[job]}"
+                )
     return False
+
+
+def _servers_respond(cluster: Cluster) -> bool:
+    for machine in cluster.machines:
+        try:
+            retry(partial(cluster.clients.list_jobs, machine), checks.RECOVERY_S)
+        except Failure as failure:
+            cluster.timeline.report(3, "no-api", machine.name, str(failure))
+            return False
+    return True
 
 
 def _resolves_alerts(cluster: Cluster) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import subprocess
 import time
@@ -12,9 +13,15 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+_CRASH = re.compile("Traceback|internal error|This is a bug")
+
 
 class Failure(Exception):
     """A command has failed, or something that a step needs did not happen."""
+
+
+class Refusal(Failure):
+    """A command has ended with an error message, which is a correct outcome while something else goes on."""
 
 
 def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout_s: float = 120) -> str:
@@ -33,7 +40,8 @@ def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout
         raise Failure(f"`{line}` did not end within {timeout_s:g} s") from None
     if done.returncode != 0:
         output = (done.stdout + done.stderr).strip()[-800:]
-        raise Failure(f"`{line}` exited with {done.returncode}: {output}")
+        kind = Failure if _CRASH.search(done.stderr) else Refusal
+        raise kind(f"`{line}` exited with {done.returncode}: {output}")
     return done.stdout
 
 
@@ -58,13 +66,19 @@ def wait_until(condition: Callable[[], object], limit_s: float) -> bool:
     return True
 
 
+def expect(what: str, condition: Callable[[], object]) -> None:
+    """Wait for the effect of a command, longer than any fault beside it lasts. Raises: Failure."""
+    if not wait_until(condition, 300):
+        raise Failure(f"waited 5 minutes for {what}")
+
+
 def retry(attempt: Callable[[], T], limit_s: float) -> T:
-    """The result of the first attempt that succeeds. Raises: the last Failure."""
+    """The result of the first attempt that succeeds. Raises: Failure, at once for a crash."""
     deadline_s = time.monotonic() + limit_s
     while True:
         try:
             return attempt()
-        except Failure:
-            if time.monotonic() > deadline_s:
-                raise
+        except Failure as failure:
+            if time.monotonic() > deadline_s or _CRASH.search(str(failure)):
+                raise Failure(str(failure)) from None
         pause(1)

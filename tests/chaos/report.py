@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from itertools import groupby
 
@@ -37,7 +38,8 @@ def _events(timeline: Timeline) -> Iterator[tuple[float, str]]:
     yield from timeline.remarks
     for step in timeline.steps:
         yield step.start_s, f"{step.name} begins"
-        yield step.end_s, f"{step.name} ends"
+        if step.end_s < math.inf:
+            yield step.end_s, f"{step.name} ends"
     for message in timeline.messages:
         yield message.time_s, f"message: {message.id} {message.status}: {message.summary}"
     for violation in timeline.violations:

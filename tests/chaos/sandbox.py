@@ -95,11 +95,18 @@ def sandboxed(main: Callable[[Cgroup], int]) -> int:
     for file, weight in _CPU_WEIGHTS.items():
         cgroup.write(file, weight)
     child = multiprocessing.get_context("fork").Process(target=_enter, args=(main, cgroup))
+
+    def interrupt(*_: object) -> None:
+        """`main` has five seconds to handle SIGTERM."""
+        child.terminate()
+        signal.alarm(5)
+
     try:
         syscalls.unshare(_CLONE_NEWPID)
         child.start()
+        signal.signal(signal.SIGALRM, lambda *_: child.kill())
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, lambda *_: child.kill())
+            signal.signal(number, interrupt)
         child.join()
     finally:
         cgroup.remove()

@@ -1,11 +1,13 @@
 """The checks of `make chaos` on invented timelines: each reports what it should, and nothing else."""
 
 import itertools
+import sys
 
 import pytest
 
 from tests.chaos import checks, report
 from tests.chaos.play import Result
+from tests.chaos.programs import Failure, Refusal, run
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.timeline import Health, Message, Request, Step, Timeline
 from tests.support import known_failures
@@ -99,6 +101,21 @@ def test_a_known_failure_covers_only_its_cause_and_must_be_shown_by_its_round():
     assert judged("deploy", DEPLOY, []) == (0, [entry])
     assert judged("deploy", DEPLOY, [50], "shop") == (1, [entry])
     assert judged("drain", Step("drain", 10, 100), [50]) == (1, [])
+
+
+def test_a_known_failure_covers_only_its_message():
+    [violation] = checks.violations(timeline([DEPLOY], [50]))
+    entries = [
+        KnownFailure("x", ("planned-outage",), says=says, round="deploy") for says in ("503", "timed out")
+    ]
+    assert [entry.explains(violation) for entry in entries] == [True, False]
+
+
+@pytest.mark.parametrize(("program", "kind"), [("exit('Error: no leader')", Refusal), ("1 / 0", Failure)])
+def test_a_crash_of_a_command_is_no_refusal(program, kind):
+    with pytest.raises(Failure) as raised:
+        run(sys.executable, "-c", program)
+    assert raised.type is kind
 
 
 def test_each_known_failure_names_its_round_as_the_table_does():

@@ -37,6 +37,7 @@ class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     checks: tuple[str, ...]
     subjects: tuple[str, ...] = ()
     during: tuple[str, ...] = ()
+    says: str = ""
     round: str = ""
     plan: str = ""
     seed: int | None = None
@@ -47,7 +48,7 @@ class KnownFailure(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def explains(self, violation: Violation) -> bool:
         """Whether the violation is one that this fault causes."""
-        if violation.check not in self.checks:
+        if violation.check not in self.checks or self.says not in violation.message:
             return False
         if self.subjects and violation.subject not in self.subjects:
             return False

@@ -1,6 +1,6 @@
 job "report" {
   type = "batch"
-  periodic { crons = ["* * * * *"] }
+  periodic { crons = ["*/20 * * * * * *"] }
 
   group "report" {
     task "send" {
