@@ -188,7 +188,9 @@ def test_one_by_one(upgrade: Upgrade) -> None:
 
 
 @pytest.mark.parametrize("level", [2, 4])
-def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade) -> None:
+def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade, level: int) -> None:
+    # the cases may run at the same time
+    marker = f"98766{level}"
     cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
 
     def write(word: str, server: str, version: dict[str, str]) -> None:
@@ -200,10 +202,10 @@ def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Up
 
     write("first", "server1", old)
     path = upgrade.directory / "reader.hcl"
-    text = READER.replace("sleep 300", "sleep 98766").replace('type = "service"', 'type = "system"')
+    text = READER.replace("sleep 300", f"sleep {marker}").replace('type = "service"', 'type = "system"')
     path.write_text(text)
     assert cluster.run("job", "run", str(path), environment=old).returncode == 0
-    before = wait_for("its tasks", lambda: len(found := processes("98766")) == 2 and found)
+    before = wait_for("its tasks", lambda: len(found := processes(marker)) == 2 and found)
 
     # one node before the servers, and one after them
     for number, name in enumerate(("node1", *cluster.servers, "node2")):
@@ -219,7 +221,7 @@ def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Up
                 len(cluster.read("service", "info", "-json", "reader", server=server) or ()) == 2
             ),
         )
-    assert processes("98766") == before
+    assert processes(marker) == before
 
     # then ACLs are switched on, one server at a time; the script with the operator's key goes on
     for server, member in cluster.servers.items():
@@ -235,4 +237,4 @@ def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Up
     assert cluster.run("job", "status", "reader", server="server2", environment=reader).returncode == 0
     refused = cluster.run("var", "get", "app/word", server="server3", environment=reader)
     assert "the capability read for the variable 'app/word'" in refused.stderr
-    assert processes("98766") == before
+    assert processes(marker) == before
