@@ -61,5 +61,11 @@ def protected(route: Route, paths_of_host: Iterable[str]) -> list[Matcher]:
     return [matcher | is_not_below for matcher in matchers]
 
 
+def unstrippable(route: Route) -> Matcher:
+    """Requests with a `%2F` within the route's own path: Caddy matches that as a slash, but does not strip it."""
+    leading_segments = "(/+[^/?]*)?" * route.path.count("/")
+    return {"expression": f'{{http.request.uri}}.matches(r"^{leading_segments}%2[fF]")'}
+
+
 def _host(route: Route) -> Matcher:
     return {"host": [route.host, f"{route.host}."]}

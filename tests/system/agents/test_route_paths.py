@@ -17,6 +17,7 @@ PASSWORD = {"Authorization": "Basic " + base64.b64encode(b"ann:secret").decode()
 ROUTES = {
     "/admin": 'basic_auth = "nomad/jobs/shop"',
     "/admin/open": "",
+    "/s/t": "strip_path = true",
     "/x/lan": 'allow = ["192.0.2.0/24"]',
 }
 SEGMENTS = (
@@ -97,6 +98,10 @@ def test_a_protected_path_is_protected_in_every_spelling(machines):
         assert shop.once(target)["status"] == 400, target
     for target in ("http://shop.example.com/admin", "x:/admin", "http://shop.example.com//admin"):
         assert shop.once(target)["status"] == 401, target
+    for path in ("/%2fs/t/a", "/s%2Ft/a", "/s/%2Ft/a", "/s//%2F/t/a", "/s/t%2Fa", "//%2F/s/t/a"):
+        assert shop.once(path)["status"] == 400, path
+    for path in ("/s/t/a%2Fb", "//S//t/a%2Fb", "/%73/%74/a%2Fb"):
+        assert shop.once(path).get("path") == "/a%2Fb", path
     assert shop.once("///a%2Fb//c?d//e")["path"] == "/a%2Fb//c?d//e"
     assert shop.once("/tls;a")["location"] == "https://shop.example.com/tls;a"
     secure = Browser(desk, node, ca=node.as_root("ingress", "ca"))
