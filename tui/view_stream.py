@@ -94,6 +94,9 @@ class ViewStream:
                     self._lose(str(error))
                 except TimeoutError:
                     self._lose("the agent has stopped responding")
+                except Exception as error:
+                    # without this thread, the screen would look current for ever
+                    self._lose(f"internal error: {error!r}")
                 if self.settings.address != first:
                     break
             if not (self._is_over or self._must_reconnect):

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import queue
 import sys
+from contextlib import closing
 
 import pytest
 
 from contrib.pictures.stage import StageRunner
 from daemon.cli.main import main
+from daemon.cli.settings import Settings
 from tests.support.tuikit import seen, stage
 from tui.app import Tui
+from tui.view_stream import ViewStream
 
 
 async def at_every_step(work, interrupt):
@@ -96,6 +100,14 @@ async def test_an_answer_arrives_after_a_page_has_lost_its_widgets(first, key, m
         await worker.wait()
         await hands.settle()
         assert "compute-0000" in seen(hands.app)
+
+
+def test_an_unexpected_error_of_the_view_stream_is_shown(monkeypatch):
+    reasons = queue.SimpleQueue()
+    monkeypatch.setattr(ViewStream, "_stream", lambda stream, address: 1 / 0)
+    with closing(ViewStream(Settings(), print, reasons.put)) as stream:
+        stream.start()
+        assert "ZeroDivisionError" in reasons.get(timeout=60)
 
 
 @pytest.mark.parametrize(("on_mount", "code"), [(lambda app: app.exit(), 0), (lambda app: 1 / 0, 1)])
