@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import itertools
 import json
+import re
 import socket
 import ssl
 import time
@@ -28,6 +29,8 @@ NOTES = "https://notes.example.com/cgi-bin/notes"
 
 #: a file in each kind of writable mount of the Compose project, as in image/cgi-bin/notes.
 _NOTE_FILES = ("/volume/notes", "/anonymous/notes", "/uploads/notes", "/settings/notes", "/notes.db")
+#: what each application responds with; the shop names its allocation.
+_BODIES = {"shop": "[0-9a-f-]{36}", "db": "stored\n", "notes": "written\n"}
 _API_PORT = 4646
 _TIMEOUT_S = 15
 #: the worker calls every second, and the report every 20 s; a brief fault may cost some of its launches.
@@ -136,6 +139,8 @@ class Clients:
         start_s = timeline.now_s()
         try:
             body = self.fetch(url, machine, method)
+            if not re.fullmatch(_BODIES[job], body):
+                raise Failure(f"a wrong response from {machine.name}: {body[:80]!r}")
         except Failure as failure:
             # an order passes through the shop, which says so when the database is the cause
             if job == "db" and "database:" not in str(failure):
@@ -157,7 +162,7 @@ class Clients:
 
     def _write_note(self) -> None:
         number = next(self._numbers)
-        if self._request("notes", f"{NOTES}/{number}", "POST") == "written\n":
+        if self._request("notes", f"{NOTES}/{number}", "POST") is not None:
             for notes in self.notes.values():
                 notes.add(number)
 

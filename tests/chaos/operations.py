@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from datetime import UTC, datetime
 
 from tests.chaos import audits
@@ -73,11 +73,15 @@ def canary(cluster: Cluster) -> None:
 def failing_version(cluster: Cluster) -> None:
     """The new version hangs before it listens."""
     with _changing_shop(cluster, "failing-version", alerts=("shop",)):
-        with suppress(Refusal):
+        try:
             cluster.encamp(_run_shop(cluster, "-var start_s=9999 -var deadline_s=40"))
-            cluster.timeline.report(
-                2, "false-success", "shop", "`job run` of a version that never starts exited with 0"
-            )
+        except Refusal:
+            was_started = "9999" in cluster.values_in("shop", "START_S")
+            if not was_started:
+                raise
+        else:
+            message = "`job run` of a version that never starts exited with 0"
+            cluster.timeline.report(2, "false-success", "shop", message)
 
 
 def scale(cluster: Cluster) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -24,6 +25,10 @@ class Refusal(Failure):
     """A command has ended with an error message, which is a correct outcome while something else goes on."""
 
 
+class Crash(Failure):
+    """A command has ended with a bug's message, or by a signal that no shutdown or power loss sends."""
+
+
 def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout_s: float = 120) -> str:
     """The standard output of a program. `prefix`: a wrapper, which errors do not name. Raises: Failure."""
     line = shlex.join(map(str, words))
@@ -40,7 +45,8 @@ def run(*words: str | Path, prefix: Iterable[str] = (), stdin: str = "", timeout
         raise Failure(f"`{line}` did not end within {timeout_s:g} s") from None
     if done.returncode != 0:
         output = (done.stdout + done.stderr).strip()[-800:]
-        kind = Failure if _CRASH.search(done.stderr) else Refusal
+        has_died = done.returncode < 0 and -done.returncode not in (signal.SIGKILL, signal.SIGTERM)
+        kind = Crash if has_died or _CRASH.search(done.stderr) else Refusal
         raise kind(f"`{line}` exited with {done.returncode}: {output}")
     return done.stdout
 
@@ -79,6 +85,6 @@ def retry(attempt: Callable[[], T], limit_s: float) -> T:
         try:
             return attempt()
         except Failure as failure:
-            if time.monotonic() > deadline_s or _CRASH.search(str(failure)):
+            if time.monotonic() > deadline_s or isinstance(failure, Crash):
                 raise Failure(str(failure)) from None
         pause(1)

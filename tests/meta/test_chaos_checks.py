@@ -7,7 +7,7 @@ import pytest
 
 from tests.chaos import checks, report
 from tests.chaos.play import Result
-from tests.chaos.programs import Failure, Refusal, run
+from tests.chaos.programs import Crash, Failure, Refusal, run
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.timeline import Health, Message, Request, Step, Timeline
 from tests.support import known_failures
@@ -111,7 +111,10 @@ def test_a_known_failure_covers_only_its_message():
     assert [entry.explains(violation) for entry in entries] == [True, False]
 
 
-@pytest.mark.parametrize(("program", "kind"), [("exit('Error: no leader')", Refusal), ("1 / 0", Failure)])
+@pytest.mark.parametrize(
+    ("program", "kind"),
+    [("exit('Error: no leader')", Refusal), ("1 / 0", Crash), ("import os; os.kill(os.getpid(), 10)", Crash)],
+)
 def test_a_crash_of_a_command_is_no_refusal(program, kind):
     with pytest.raises(Failure) as raised:
         run(sys.executable, "-c", program)

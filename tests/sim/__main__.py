@@ -25,6 +25,8 @@ def main():
     parser.add_argument("--minutes", type=float, default=10.0, help="how long new seeds are tried")
     parser.add_argument("--quiet", action="store_true", help="the verdict and the digest only")
     options = parser.parse_args()
+    if not options.minutes > 0:
+        parser.error("MINUTES must be a positive number")
     if options.seed is None:
         return soak(options)
     report = run_seed(options.seed, PLANS[options.plan], story=not options.quiet, bug=options.bug)

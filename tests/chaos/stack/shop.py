@@ -14,7 +14,8 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(200, os.environ["NOMAD_ALLOC_ID"].encode())
 
     def do_POST(self):
-        self.query(f"insert into orders values ({int(self.path.removeprefix('/orders/'))})")
+        number = int(self.path.removeprefix("/orders/"))
+        self.query(f"insert into orders values ({number}) returning 'stored'")
 
     def query(self, sql):
         psql = [os.environ["PSQL"], "-h", "127.0.0.1", "-U", "postgres", "-qtAc", sql]
