@@ -65,7 +65,11 @@ def _recovers(cluster: Cluster) -> bool:
     wait_until(lambda: cluster.clients.outside.called_s["report"] > ended_s, _WATCH_S)
     if wait_until(cluster.is_whole, _WATCH_S):
         return True
-    if all(map(cluster.clients.is_served, JOBS)):
+    # a check of its own, so that no known failure about a brief outage covers a lasting one
+    down = [job for job in JOBS if not cluster.clients.is_served(job)]
+    for job in down:
+        cluster.timeline.report(3, "still-down", job, "it does not serve at the end of the round")
+    if not down:
         for job, count in cluster.instances().items():
             if count != COUNTS[job]:
                 cluster.timeline.report(

@@ -2,10 +2,11 @@
 
 import itertools
 import sys
+from unittest.mock import Mock
 
 import pytest
 
-from tests.chaos import checks, report
+from tests.chaos import checks, play, report
 from tests.chaos.play import Result
 from tests.chaos.programs import Crash, Failure, Refusal, run
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
@@ -119,6 +120,16 @@ def test_a_crash_of_a_command_is_no_refusal(program, kind):
     with pytest.raises(Failure) as raised:
         run(sys.executable, "-c", program)
     assert raised.type is kind
+
+
+def test_no_known_failure_covers_a_job_that_stays_down(monkeypatch):
+    monkeypatch.setattr(play, "pause", lambda seconds: None)
+    monkeypatch.setattr(play, "wait_until", lambda condition, limit_s: False)
+    seen = Timeline([Step(name, 0) for name in ACTIONS])
+    cluster = Mock(timeline=seen, **{"clients.is_served": lambda job: job != "db"})
+    assert not play._recovers(cluster)
+    new = known_failures.unexplained(seen.violations, known_failures.load())
+    assert [(violation.check, violation.subject) for violation in new] == [("still-down", "db")]
 
 
 def test_each_known_failure_names_its_round_as_the_table_does():
