@@ -187,7 +187,7 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
         return
     prefix = route.path.rstrip("/") if route.strip_path else ""
     if prefix:
-        yield _when(match | paths.unstrippable(route), _respond(400, f"Write {prefix}/ without %2F.\n"))
+        yield _when(match | paths.unstrippable(route), _respond(400, f"Write {prefix}/ unencoded.\n"))
         # without the slash, a browser would resolve the page's relative links outside the route
         page = {"path": [prefix], "method": ["GET"], "header": {"Accept": ["*text/html*"]}}
         for query, suffix in (("^$", ""), (".", "?{http.request.uri.query}")):

@@ -62,9 +62,12 @@ def protected(route: Route, paths_of_host: Iterable[str]) -> list[Matcher]:
 
 
 def unstrippable(route: Route) -> Matcher:
-    """Requests with a `%2F` within the route's own path: Caddy matches that as a slash, but does not strip it."""
+    """Requests that spell the route's own path with `%2F`, or with a letter such as the Kelvin sign for a k.
+
+    Caddy matches those, but does not strip them.
+    """
     leading_segments = "(/+[^/?]*)?" * route.path.count("/")
-    return {"expression": f'{{http.request.uri}}.matches(r"^{leading_segments}%2[fF]")'}
+    return {"expression": f'{{http.request.uri}}.matches(r"(?i)^{leading_segments}%(2f|[c-f])")'}
 
 
 def _host(route: Route) -> Matcher:

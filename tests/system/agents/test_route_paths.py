@@ -18,6 +18,7 @@ ROUTES = {
     "/admin": 'basic_auth = "nomad/jobs/shop"',
     "/admin/open": "",
     "/s/t": "strip_path = true",
+    "/k": "strip_path = true",
     "/x/lan": 'allow = ["192.0.2.0/24"]',
 }
 SEGMENTS = (
@@ -102,6 +103,8 @@ def test_a_protected_path_is_protected_in_every_spelling(machines):
         assert shop.once(path)["status"] == 400, path
     for path in ("/s/t/a%2Fb", "//S//t/a%2Fb", "/%73/%74/a%2Fb"):
         assert shop.once(path).get("path") == "/a%2Fb", path
+    assert shop.once("/%E2%84%AA/a")["status"] == 400
+    assert shop.once("/k/%C3%A9?%2F").get("path") == "/%C3%A9?%2F"
     assert shop.once("///a%2Fb//c?d//e")["path"] == "/a%2Fb//c?d//e"
     assert shop.once("/tls;a")["location"] == "https://shop.example.com/tls;a"
     secure = Browser(desk, node, ca=node.as_root("ingress", "ca"))
