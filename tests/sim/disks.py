@@ -156,6 +156,9 @@ class SimAllocDisk(AllocDisk):
             raise OSError(errno.ENOSPC, "No space left on device", str(layout.root))
         self.directories[layout.root.name] = None
 
+    def sync(self, layout):
+        pass
+
     def move_sticky(self, source, target, tasks):
         pages = self.directories.get(source.root.name)
         if pages == list(range(PAGES)):

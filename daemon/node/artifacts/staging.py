@@ -20,6 +20,7 @@ from contextlib import contextmanager, suppress
 from daemon.fetch.order import DEPTH_MAX, OUT
 from daemon.model.errors import InvalidInput
 from daemon.node.disk.layout import AllocLayout
+from plugins import mounts
 from plugins.folder import Folder
 
 #: in the task's private directory: the artifacts that it has.
@@ -203,6 +204,11 @@ def read_marks(layout: AllocLayout, task: str) -> set[str]:
 
 
 def write_marks(layout: AllocLayout, task: str, marks: set[str]) -> None:
-    """Keep the marks. Raises: OSError."""
+    """Store the marks durably, after the files that they stand for. Raises: OSError.
+
+    After a power loss, a missing mark would repeat the download over what the task has written since.
+    """
     with Folder.at(layout.root) as root, root.reach((task, "private")) as private:
+        mounts.sync(private)
         private.write(_MARKS, json.dumps(sorted(marks)).encode(), 0o600)
+        mounts.sync(private)

@@ -13,8 +13,10 @@ from daemon.node.disk import prepare, transfer
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.gc import DiskUse
+from plugins import mounts
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.disk_full import has_space
+from plugins.folder import Folder
 from plugins.supervisor.users import parse_ranges
 
 
@@ -46,6 +48,11 @@ class AllocDisk:
     def write_page(self, layout: AllocLayout, page: DiskPage) -> None:
         """Write such a part. Raises OSError, ValueError, DriverError."""
         transfer.write_page(layout, page, parse_ranges(str(self._uids)))
+
+    def sync(self, layout: AllocLayout) -> None:
+        """Wait until the allocation's files are on the disk. Raises OSError."""
+        with Folder.at(layout.root) as root:
+            mounts.sync(root)
 
     def tear_down(self, layout: AllocLayout) -> None:
         """Unmount everything. The files stay, so that people can read them. Raises OSError."""

@@ -116,6 +116,8 @@ class AllocSetupHook:
             for source in (AllocLayout(self._deps.alloc_dir, previous), self._layout.incoming):
                 disk.move_sticky(source, self._layout, tuple(each.name for each in dirs))
             disk.remove(self._layout.incoming)
+            # the data is not fetched again after a power loss
+            disk.sync(self._layout)
 
     async def tear_down(self, placed: Placed) -> None:
         """Remove mounts, the network, and partly migrated data. Failures are logged."""
