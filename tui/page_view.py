@@ -11,6 +11,7 @@ from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Container
 from textual.events import Key
+from textual.geometry import Offset
 from textual.screen import Screen
 from textual.suggester import SuggestFromList
 from textual.widget import Widget
@@ -66,6 +67,13 @@ class PageView(Screen[None]):
         self.name_in_menu = ""
 
     # ---- layout ----
+
+    def get_widget_and_offset_at(self, x: int, y: int) -> tuple[Widget | None, Offset | None]:
+        """Until the next layout, Textual finds removed widgets, and crashes if a selection begins or ends in one."""
+        widget, offset = super().get_widget_and_offset_at(x, y)
+        if widget is None or not widget.is_attached:
+            return None, None
+        return widget, offset
 
     def compose(self) -> ComposeResult:
         """The frame around the main part."""

@@ -8,6 +8,7 @@ import sys
 from contextlib import closing
 
 import pytest
+from textual import events
 
 from contrib.pictures.stage import StageRunner
 from daemon.cli.main import main
@@ -46,6 +47,23 @@ async def test_data_arrives_while_the_tab_changes(first):
         for _ in app.page.panes:
             await at_every_step(app.page.action_next_tab(), lambda: app._show(app.frame))
         await hands.settle()
+        assert hands.lines[1] == before
+
+
+async def test_the_mouse_selects_text_while_the_tab_changes():
+    async with stage(first="jobs") as hands:
+        await hands.press("enter")
+        page = hands.app.page
+        before = hands.lines[1]
+
+        def drag():
+            for kind, x in ((events.MouseDown, 2), (events.MouseMove, 4), (events.MouseUp, 4)):
+                page._forward_event(kind(None, x, 6, 0, 0, 1, False, False, False))
+
+        for _ in page.panes:
+            await page.action_next_tab()
+            drag()
+            await hands.settle()
         assert hands.lines[1] == before
 
 
