@@ -114,11 +114,15 @@ def _orders_in(restored: Path) -> set[int]:
     log = next(restored.glob("wal/*/log"), None)
     if data is None or log is None:
         raise Failure("the snapshots contain no database")
+    if not any(log.glob("[0-9A-F]" * 24)):
+        raise Failure("the snapshots contain no segment of the write-ahead log")
     (data / "pg_wal").unlink(missing_ok=True)
     (data / "pg_wal").symlink_to(log)
     run("chown", "-R", "nobody", restored)
     as_nobody = ("unshare", "--ipc", "prlimit", "--core=0", "setpriv", "--reuid=nobody")
-    postgres = (postgres_programs() / "postgres", "--single", "-D", data, "postgres")
+    # the default type leaves a file in /dev/shm when the program crashes
+    shared_memory = ("-c", "dynamic_shared_memory_type=sysv")
+    postgres = (postgres_programs() / "postgres", "--single", *shared_memory, "-D", data, "postgres")
     output = run(*postgres, prefix=as_nobody, stdin="select id from orders\n")
     return set(map(int, re.findall(r'id = "(\d+)"', output)))
 
