@@ -11,10 +11,12 @@ from typing import Literal
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
+from daemon.api.rebalance import UnmetSpreadsResponse
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import PeriodicConfig
+from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.server import ServerHealth
 from daemon.model.volume import DynamicVolume
 from daemon.model.wording import iso, many, size, span
@@ -69,6 +71,7 @@ class Facts:
     #: name -> why it fails, or "". None: not known.
     notifiers: dict[str, str] | None = None
     routes: Sequence[RouteStatus] = ()
+    spreads: UnmetSpreadsResponse = field(default_factory=UnmetSpreadsResponse)
 
     def ago(self, time_ns: int) -> str:
         return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
@@ -437,6 +440,17 @@ def _notifiers(facts: Facts) -> _Found:
             yield "warning", f"notifier {name} is failing: {problem}", advice
 
 
+def _spreads(facts: Facts) -> _Found:
+    if facts.spreads.groups:
+        yield "note", f"the spread of {_names(facts.spreads.groups)} is not met", REPAIR_ADVICE
+    if facts.spreads.is_partial:
+        yield (
+            "note",
+            "there are too many spreads to check them all",
+            "`encamp job why JOB` checks those of one job.",
+        )
+
+
 _MAY_DIFFER = ("server.retry_join_wan", "http.hosts", "http.networks", "http.origins", "tls.auto_ttl")
 _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Quorum": _quorum,
@@ -450,5 +464,6 @@ _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Backups": _backups,
     "Drivers": _drivers,
     "Routes": _routes,
+    "Spreads": _spreads,
     "Notifiers": _notifiers,
 }

@@ -193,6 +193,7 @@ class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     state: the driver's own data; it must be serialisable as JSON.
     ip: the task's own address, if it has one that other programs can reach.
     port: the lowest TCP port that its image exposes, which its services get as `${image.port}`; 0: none.
+    pid: with `ip`, a process in the task's network, through which the node sees its open requests; 0: unknown.
     """
 
     driver: str
@@ -201,6 +202,7 @@ class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
     state: dict[str, Any] = {}
     ip: str = ""
     port: int = 0
+    pid: int = 0
 
 
 class TaskStats(msgspec.Struct, frozen=True, kw_only=True):

@@ -27,6 +27,8 @@ class JobRequest(Write, frozen=True, kw_only=True):
     keep_own_fields: bool = False
     #: the groups that keep their current counts. Not in `newer`: older servers plan and use the job's counts.
     uncounted: tuple[str, ...] = ()
+    #: jobs of its namespace that will be removed, and whose routes it may claim. Older servers refuse such claims.
+    replaces: tuple[str, ...] = ()
 
 
 class JobRegisterRequest(JobRequest, frozen=True, kw_only=True):
@@ -256,7 +258,7 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
 class JobWhyResponse(Answer, frozen=True, kw_only=True):
     """The answer of `job why`. `ok`: everything that the job asks for is running."""
 
-    newer: ClassVar[dict[str, int]] = {"failures": 4, "next_launch_ns": 4}
+    newer: ClassVar[dict[str, int]] = {"failures": 4, "next_launch_ns": 4, "waits": 5, "notes": 5}
 
     id: str
     status: str
@@ -269,6 +271,9 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     #: without output.
     failures: tuple[Failure, ...] = ()
     next_launch_ns: int = 0
+    #: the operations that wait for the disruption budget, and advice. Only the leader knows them.
+    waits: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 # fmt: off

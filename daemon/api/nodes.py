@@ -60,6 +60,8 @@ class NodeDrainResponse(Answer, frozen=True, kw_only=True):
 
     node_modify_index: int = 0
     eval_id: str = ""
+    #: the outages that the drain cannot avoid.
+    warnings: tuple[str, ...] = ()
 
 
 class NodeWrite(Write, frozen=True, kw_only=True):

@@ -1,6 +1,6 @@
-"""Messages about rebalancing. Plans name and move the allocations of all namespaces, so all need management. Pure."""
+"""Messages about rebalancing. Plans name and move the allocations of all namespaces, so they need management. Pure."""
 
-from daemon.api.access import InCluster
+from daemon.api.access import Filtered, InCluster
 from daemon.api.base import Answer, Empty, Query, Request, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.rebalance import MOVES_MAX, Move, Rebalance, RebalancePlan
@@ -43,6 +43,14 @@ class RebalanceResponse(Answer, frozen=True, kw_only=True):
     paused: str = ""
 
 
+class UnmetSpreadsResponse(Answer, frozen=True, kw_only=True):
+    """The groups whose `spread` a rebalance would improve, as JOB.GROUP or NAMESPACE/JOB.GROUP."""
+
+    groups: tuple[str, ...] = ()
+    #: the time has not sufficed for all jobs.
+    is_partial: bool = False
+
+
 _MANAGE = InCluster("cluster:manage")
 # fmt: off
 REBALANCE_PLAN = Operation(
@@ -56,3 +64,5 @@ REBALANCE_CANCEL = Operation(
     "Rebalance.Cancel", Write, Empty, Kind.WRITE, needs=_MANAGE, http="DELETE /v1/operator/rebalance")
 REBALANCE_SET_AUTO = Operation(
     "Rebalance.SetAuto", RebalanceAutoRequest, Empty, Kind.WRITE, needs=_MANAGE, http="PUT /v1/operator/rebalance/auto")
+REBALANCE_UNMET_SPREADS = Operation(
+    "Rebalance.UnmetSpreads", Query, UnmetSpreadsResponse, Kind.LEADER_READ, needs=Filtered("read-job"), http=None)

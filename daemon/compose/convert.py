@@ -83,7 +83,7 @@ def convert(
         if service.group != service.name:
             _check_guest(service, services)
     owners = [each for each in services if each.group == each.name]
-    networks = [Network(each, count=_count(each), spread=spread) for each in owners]
+    networks = [Network(each, count=each.replicas, spread=spread) for each in owners]
     Network.share_numbers(networks)
     out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):
@@ -103,10 +103,6 @@ def convert(
             with out.block("group", service.name, service.place):
                 _group(out, service, services, needs, network)
     return out, needs
-
-
-def _count(service: Service) -> int:
-    return int(service.get("deploy.replicas", service.get("scale", 1)))
 
 
 def _is_once(service: Service, services: list[Service]) -> bool:
@@ -132,7 +128,7 @@ def _overlap_obstacle(members: list[Service], storages: list[Storage], network: 
 def _group(out: Writer, service: Service, services: list[Service], needs: Needs, network: Network) -> None:
     """The group of a service, and of its guests: the services that use its network."""
     members = [service, *(each for each in services if each.group == service.name != each.name)]
-    count, once = _count(service), _is_once(service, services)
+    count, once = service.replicas, _is_once(service, services)
     out.set(service.at("deploy.replicas"), count=count if count != 1 else None)
     if once:
         out.comment("It runs to completion, and again when it changes.")
@@ -196,7 +192,7 @@ def _check_guest(service: Service, services: list[Service]) -> None:
     elif owner is None:
         message = f'there is no service "{service.group}" with a network of its own'
         service.error(where, message, nearest(service.group, owners))
-    elif any(_count(each) != 1 or _is_once(each, services) for each in (service, owner)):
+    elif any(each.replicas != 1 or _is_once(each, services) for each in (service, owner)):
         message = "services that share a network have one replica, and cannot run once"
         service.error(where, message, "give this service a network of its own")
     else:

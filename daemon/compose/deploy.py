@@ -21,6 +21,10 @@ _TARGETS = {
     "node.platform.arch": _ARCH,
 }
 
+#: what the default `interval` and `retries` of a health check allow, and a limit for files that mean "for ever".
+_DEFAULT_RETRYING_NS = 90 * NS_PER_S
+_RETRYING_MAX_NS = 24 * 3600 * NS_PER_S
+
 
 def constraint(
     out: Writer, place: Range | None, target: str, value: str, operator: str | None = None
@@ -69,11 +73,20 @@ def update(out: Writer, members: list[Service], count: int, *, once: bool, obsta
         values["auto_revert"] = True
     if watched_ns := max(config.get("delay", 0), config.get("monitor", 0)):
         values["min_healthy_time"] = format_duration(watched_ns)
-    needed_ns = watched_ns + sum(each.get("healthcheck.start_period", 0) for each in members if not once)
+    needed_ns = watched_ns + sum(_patience_ns(member) for member in members if not once)
     if needed_ns > 180 * NS_PER_S:
         limit_ns = needed_ns + 120 * NS_PER_S
         values |= {
             "healthy_deadline": format_duration(limit_ns),
             "progress_deadline": format_duration(2 * limit_ns),
         }
-    out.mapping("update", values, service.at(where if config else "healthcheck.start_period"))
+    out.mapping("update", values, service.at(where if config else "healthcheck"))
+
+
+def _patience_ns(service: Service) -> int:
+    """How long Docker waits for the service to become healthy, beyond the margin that every deadline has."""
+    interval_ns: int = service.get("healthcheck.interval") or 30 * NS_PER_S
+    retries: int = service.get("healthcheck.retries") or 3
+    start_period_ns: int = service.get("healthcheck.start_period", 0)
+    retrying_ns = min(interval_ns * retries, _RETRYING_MAX_NS)
+    return start_period_ns + max(0, retrying_ns - _DEFAULT_RETRYING_NS)

@@ -25,6 +25,10 @@ class Service:
         #: the group of its task: that of the service whose network it uses.
         self.group: str = other if kind == "service" else name
 
+    @property
+    def replicas(self) -> int:
+        return int(self.get("deploy.replicas", self.get("scale", 1)))
+
     def verbatim(self, data: Any) -> Any:
         """The texts in a form that the node's interpolation turns back into them."""
         if isinstance(data, dict):

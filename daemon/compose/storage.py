@@ -322,10 +322,17 @@ class Storage:
         item = f"index . {json.dumps(key)} | print{decoding}"
         template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
         destination = f"secrets/{len(self.blocks)}-secret"
-        self.blocks.append(
-            ("template", entry, {"destination": destination, **_access(grant), "data": template})
-        )
+        attributes = {"destination": destination, **_access(grant), "data": template}
+        self.blocks.append(("template", entry, attributes | {"rolling": self._restarts_in_turn() or None}))
         self._bind(entry, destination, str(Path("/run/secrets", grant.get("target", name))), True)
+
+    def _restarts_in_turn(self) -> bool:
+        """Whether a changed secret restarts the replicas within the disruption budget."""
+        before = self.needs.deployed.get(self.service.name)
+        templates = before.templates if before else ()
+        deployed = [template for template in templates if template.destination.startswith("secrets/")]
+        # a changed template would replace the containers of a file that has not changed
+        return deployed[0].rolling if deployed else self.service.replicas > 1
 
 
 def _access(grant: dict[str, Any]) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from daemon.dependencies.reverts import was_done_before
+from daemon.health.availability import Assessor, Purpose
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
@@ -29,7 +30,14 @@ class Unmet(NamedTuple):
 
 
 def unmet(
-    state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation], condition: str, *, is_own: bool
+    state: State,
+    job: Job,
+    group: TaskGroup,
+    allocs: Sequence[Allocation],
+    condition: str,
+    now_ns: int,
+    *,
+    is_own: bool,
 ) -> Unmet | None:
     """None if the condition holds. `allocs`: the group's. `is_own`: the group that waits is of the same job."""
     if not group.count:
@@ -60,18 +68,14 @@ def unmet(
     ready = current if is_own and (deployment is None or deployment.active) else running
     if condition == "healthy":
         judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
-        ready = [alloc for alloc in ready if _is_healthy(state, group, alloc, judged)]
+        assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
+        ready = [
+            alloc
+            for alloc in ready
+            if assessor.satisfies_dependants(alloc, needs_verdict=alloc.deployment_id == judged)
+        ]
     ready = [*ready, *(alloc for alloc in allocs if stays_complete(group, alloc))]
     return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
-
-
-def _is_healthy(state: State, group: TaskGroup, alloc: Allocation, deployment_id: str | None) -> bool:
-    """`deployment_id`: of the deployment whose allocations count only when their nodes have reported them healthy."""
-    said = alloc.deployment_status.healthy if alloc.deployment_status is not None else None
-    if said is False or (said is None and alloc.deployment_id == deployment_id):
-        return False
-    instances = state.services.offered(alloc.id)
-    return all(each.is_usable for each in instances) and (bool(instances) or not group.has_checks)
 
 
 def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> Unmet | None:

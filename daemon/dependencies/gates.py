@@ -123,7 +123,13 @@ class Gates:
         elif other.stop:
             return Unmet("its job is stopped")
         return unmet(
-            self._state, other, group, self._of_group(other, group), condition, is_own=other.id == job.id
+            self._state,
+            other,
+            group,
+            self._of_group(other, group),
+            condition,
+            self._now_ns,
+            is_own=other.id == job.id,
         )
 
     def _is_busy(self, job: Job, group: TaskGroup) -> bool:

@@ -24,6 +24,7 @@ from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.dependencies.gates import holds
 from daemon.dependencies.reverts import without_repeats
+from daemon.evaluation.availability import with_availability
 from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.commits import Commits, Propose, nodes_of
@@ -340,6 +341,7 @@ class EvaluationService:
             item = replace(item, holds=holds(self._state, item.job, now_ns))
         if item.job is not None and (job := without_repeats(self._state, item.job)) is not item.job:
             item = replace(item, job=job)
+        item = with_availability(self._state, item)
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item
 
     def with_current_reasons(self, evaluation: Evaluation) -> Evaluation:

@@ -10,6 +10,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import EvalInput, NodeView
+from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
@@ -41,6 +42,8 @@ def eval_input(
             allocs, with_vacancies=is_unfinished and job is not None and job.type == JobType.SERVICE
         )
     in_use = {alloc.job_version for alloc in allocs}
+    if deployment is not None and deployment.scaled_groups and (stable := newest_stable(versions[1:])):
+        in_use.add(stable.version)
     old_jobs = tuple(old for old in versions[1:] if old.version in in_use)
     users = [each for each in (planned, job, *old_jobs) if each is not None]
     volumes = state.volumes.of_job(*users) if users else ()

@@ -153,7 +153,7 @@ def _rules(config: IngressConfig, site: Site) -> Iterator[tuple[Frontend, Json, 
         paths_by_host[frontend.route.host].append(frontend.route.path)
     for frontend in frontends:
         route = frontend.route
-        if (route.allow or route.basic_auth) and not frontend.redirect_to:
+        if route.is_protected and not frontend.redirect_to:
             for match in paths.protected(route, paths_by_host[route.host]):
                 yield frontend, match, list(_refusals(frontend, match))
     for frontend in frontends:

@@ -143,6 +143,17 @@ class Allocation(Wire, frozen=True, kw_only=True):
         return self.client_status == ClientStatus.RUNNING and health is not None and health.healthy is True
 
     @property
+    def is_unhealthy(self) -> bool:
+        """True when it has failed, or was judged unhealthy."""
+        health = self.deployment_status
+        return self.client_status == ClientStatus.FAILED or (health is not None and health.healthy is False)
+
+    @property
+    def is_canary(self) -> bool:
+        """True until its promotion."""
+        return self.deployment_status is not None and self.deployment_status.canary
+
+    @property
     def is_leaving(self) -> bool:
         """True when a drain, a user or a rebalance has asked for its replacement."""
         return self.desired_transition.migrate or bool(self.desired_transition.to_node)

@@ -13,11 +13,10 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import HOUR, SECOND, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.resources import Port
-from daemon.model.route import PORT_PREFIX
+from daemon.model.route import PORT_PREFIX, ROUTE_DELAY_NS
 from daemon.model.service import Check, Service
 
-#: the ingress nodes need a moment to learn that an instance stops, and must not use one before it listens.
-_ROUTE_DELAY_NS = 3 * SECOND
+#: the ingress nodes must not use an instance before it listens.
 _ROUTE_CHECK = Check(
     type="tcp",
     interval_ns=5 * SECOND,
@@ -87,7 +86,7 @@ def _group(job: Job, group: TaskGroup) -> TaskGroup:
 
 def _delay_ns(owner: TaskGroup | Task) -> int:
     is_routed = owner.services and any(each.routes for each in owner.services)
-    return owner.shutdown_delay_ns or (_ROUTE_DELAY_NS if is_routed else 0)
+    return owner.shutdown_delay_ns or (ROUTE_DELAY_NS if is_routed else 0)
 
 
 def _with_proxy_ports(group: TaskGroup) -> TaskGroup:

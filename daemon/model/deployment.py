@@ -40,6 +40,8 @@ class GroupDeployment(Wire, frozen=True, kw_only=True):
 class Deployment(Wire, frozen=True, kw_only=True):
     """The update of a job to one version. Versions that need no deployment have none."""
 
+    newer: ClassVar[dict[str, int]] = {"scaled_groups": 5}
+
     id: str
     namespace: str = "default"
     job_id: str
@@ -54,6 +56,8 @@ class Deployment(Wire, frozen=True, kw_only=True):
     #: deployment tries again. `retries`: on that new deployment, the id of the failed one.
     retried: bool = False
     retries: str = ""
+    #: not in Nomad: the groups that were scaled after it began. They grow with the stable version.
+    scaled_groups: tuple[str, ...] = ()
     eval_priority: int = 50
     create_index: int = 0
     modify_index: int = 0

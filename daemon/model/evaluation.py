@@ -33,6 +33,8 @@ class Evaluation(Wire, frozen=True, kw_only=True):
     #: group -> why its `depends_on` holds placements back: for now, and for good. Not in `newer` either.
     awaited: dict[str, str] = {}
     abandoned: dict[str, str] = {}
+    #: group -> the operation whose stops wait for the disruption budget. It is set only from level 5 on.
+    budget_waits: dict[str, str] = {}
     annotate_plan: bool = False
     snapshot_index: int = 0
     job_modify_index: int = 0

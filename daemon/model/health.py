@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, JobType
+from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
 
@@ -21,16 +20,6 @@ def health_rules(job: Job, group: TaskGroup, deployment_id: str) -> UpdateStrate
     if job.type == JobType.SYSTEM and deployment_id:
         return group.update or job.update or UpdateStrategy()
     return None
-
-
-def is_judged(job: Job, group: TaskGroup, alloc: Allocation) -> bool:
-    """True when its health is known, good or bad. If people set the health, running is enough."""
-    if alloc.deployment_status is not None and alloc.deployment_status.healthy is not None:
-        return True
-    rules = health_rules(job, group, alloc.deployment_id)
-    return (
-        rules is not None and rules.health_check == "manual" and alloc.client_status == ClientStatus.RUNNING
-    )
 
 
 def migrate_rules(group: TaskGroup) -> MigrateStrategy:

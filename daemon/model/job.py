@@ -28,7 +28,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import Network, Resources
-from daemon.model.route import PORT_PREFIX, Claim
+from daemon.model.route import PORT_PREFIX, REQUEST_DRAIN_NS, Claim
 from daemon.model.scaling import ScalingPolicy, ScalingTarget, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Template
@@ -256,7 +256,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         """How long stopping an allocation may take: all delays and kill timeouts, one after the other, plus 30
         seconds."""
         tasks = sum(task.shutdown_delay_ns + task.pre_stop_ns + task.kill_timeout_ns for task in self.tasks)
-        return self.shutdown_delay_ns + tasks + 30 * NS_PER_S
+        requests = REQUEST_DRAIN_NS if self.routed else 0
+        return self.shutdown_delay_ns + requests + tasks + 30 * NS_PER_S
 
     @property
     def target(self) -> ScalingTarget | None:
@@ -438,6 +439,10 @@ class Job(Wire, frozen=True, kw_only=True):
     def has_targets(self) -> bool:
         """True when any group is autoscaled."""
         return any(group.target for group in self.task_groups)
+
+    @property
+    def has_spreads(self) -> bool:
+        return bool(self.spreads) or any(group.spreads for group in self.task_groups)
 
     @property
     def has_dependencies(self) -> bool:

@@ -12,6 +12,7 @@ from daemon.model.base import Wire
 from daemon.model.budget import QuotaView
 from daemon.model.csi import CSIView
 from daemon.model.deployment import Deployment, DeploymentChange
+from daemon.model.disruption import GroupAvailability
 from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
@@ -74,6 +75,8 @@ class Plan(Wire, frozen=True, kw_only=True):
     priority: int = 50
     all_at_once: bool = False
     snapshot_index: int = 0
+    #: its stops rely on the availability at `snapshot_index`.
+    uses_budget: bool = False
     #: new placements, as columns.
     blocks: tuple[AllocBlock, ...] = ()
     #: placements that replace another allocation, as rows.
@@ -178,6 +181,9 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     quota: QuotaView | None = None
     #: the groups whose `depends_on` is not met.
     holds: dict[str, Hold] = {}
+    #: by group, where instances may have to stop: their availability, by the rules of `update` and of `migrate`.
+    for_updates: dict[str, GroupAvailability] = {}
+    for_moves: dict[str, GroupAvailability] = {}
     #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.
     forbidden_pools: tuple[str, ...] = ()
     #: the settings for the job's node pool.

@@ -10,6 +10,7 @@ REPAIR, EVEN, PACK = GOALS = ("repair", "even", "pack")
 RUNNING, COMPLETE, FAILED, CANCELED = "running", "complete", "failed", "canceled"
 #: the moves of one rebalance are one log entry.
 MOVES_MAX = 10_000
+REPAIR_ADVICE = "`encamp operator rebalance -repair` moves instances to meet it."
 
 
 def check_goals(goals: Collection[str]) -> None:

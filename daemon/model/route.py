@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from daemon.model.base import Wire
+from daemon.model.base import NS_PER_S, Wire
 
 ROUTES_SINCE = 4
 #: the values of `tls` that are not the path of a variable.
@@ -11,6 +11,10 @@ ACME, CLUSTER, NO_TLS = TLS_MODES = "acme", "cluster", "none"
 PORT_PREFIX = "encamp-route-"
 #: the identity of the ingress nodes in the service mesh. No service can have an underscore in its name.
 INGRESS_IDENTITY = "default/_ingress"
+#: the default `shutdown_delay` with a route: the ingress nodes need a moment to learn that an instance stops.
+ROUTE_DELAY_NS = 3 * NS_PER_S
+#: with that default, the signal then waits for open requests, until this much time has passed in all.
+REQUEST_DRAIN_NS = 30 * NS_PER_S
 
 
 class Route(Wire, frozen=True, kw_only=True):
@@ -30,6 +34,14 @@ class Route(Wire, frozen=True, kw_only=True):
     def id(self) -> str:
         """Equal for routes that claim the same requests. Paths are matched without regard to case."""
         return self.host + self.path.lower().rstrip("/")
+
+    @property
+    def is_protected(self) -> bool:
+        return bool(self.allow or self.basic_auth)
+
+    @property
+    def strips_prefix(self) -> bool:
+        return self.strip_path and self.path != "/"
 
 
 class Claim(NamedTuple):

@@ -131,7 +131,7 @@ class Health(StrEnum):
 class ServiceInstance(Wire, frozen=True, kw_only=True):
     """One allocation's address under a service's name. The node says what it is, the servers add whose it is."""
 
-    newer: ClassVar[dict[str, int]] = {"is_alias": 4}
+    newer: ClassVar[dict[str, int]] = {"is_alias": 4, "pass_time_ns": 5}
 
     id: str
     service_name: str
@@ -151,6 +151,8 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     nomad_only: bool = False
     #: its name is the `alias` of its service.
     is_alias: bool = False
+    #: set by the servers: when its checks last began to pass; 0: not since its task started, or before level 5.
+    pass_time_ns: int = 0
     create_index: int = 0
     modify_index: int = 0
 

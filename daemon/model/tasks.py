@@ -45,6 +45,22 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.state == TaskStateName.PENDING and self.restarts > 0
 
     @property
+    def is_stopping(self) -> bool:
+        """True when the task still runs, but its node has begun to stop or restart it."""
+        if self.state != TaskStateName.RUNNING:
+            return False
+        turns = (event.type for event in reversed(self.events) if event.type in _STARTS_AND_STOPS)
+        return next(turns, EventType.STARTED) != EventType.STARTED
+
+    @property
+    def is_crashing(self) -> bool:
+        """True when its last run has failed, and it is down for that reason or has failed before."""
+        cause = self.cause
+        if cause is None or REQUESTED in cause.details:
+            return False
+        return self.state != TaskStateName.RUNNING or self.policy_restarts > 1
+
+    @property
     def policy_restarts(self) -> int:
         """How often the restart policy has restarted the task. All restarts count when no event says otherwise."""
         details = (each.details for each in reversed(self.events) if each.type == EventType.RESTARTING)
@@ -157,3 +173,6 @@ START_FAILURES = frozenset(
 #: events of a task that has not started yet; they say what it waits for.
 WAITS = frozenset({EventType.TEMPLATE, EventType.VAULT, EventType.DOWNLOADING})
 _ENDS = START_FAILURES | {EventType.TERMINATED}
+_STARTS_AND_STOPS = frozenset(
+    {EventType.STARTED, EventType.SHUTDOWN_DELAY, EventType.RESTART_SIGNALED, EventType.KILLING}
+)

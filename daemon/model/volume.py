@@ -52,7 +52,8 @@ class Step(StrEnum):
     COPY = "copy"
     SYNC = "sync"
     RESTORE = "restore"
-    #: wait until the batch jobs among the users have finished, because they would start over.
+    #: wait until the batch jobs among the users have finished, because they would start over, and then
+    #: until the disruption budget allows the stop of the others.
     WAIT = "wait"
     #: wait until all users have ended.
     STOP = "stop"
@@ -65,6 +66,8 @@ class Step(StrEnum):
 
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
+
+    newer: ClassVar[dict[str, int]] = {"is_scheduled": 5}
 
     id: str
     kind: str
@@ -80,6 +83,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     snapshot: str = ""
     #: the jobs that were stopped for it.
     jobs: tuple[str, ...] = ()
+    #: a backup that its `cron` has begun.
+    is_scheduled: bool = False
     #: when the current step began, or the operation ended.
     modify_time_ns: int = 0
 

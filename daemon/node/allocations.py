@@ -12,6 +12,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
+from daemon.model.route_changes import shared_resource
 from daemon.model.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
@@ -103,7 +104,21 @@ class Allocations:
             alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
         )
         here = [self.runners[alloc_id].done for alloc_id in ids]
+        if placed.group.has_storage:
+            here += [runner.done for runner in self.runners.values() if self._is_renamed_to(runner, placed)]
         return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
+
+    def _is_renamed_to(self, runner: AllocRunner, new: Placed) -> bool:
+        """Whether it is stopping because the job no longer has its group, and still uses the new group's data."""
+        old = runner.placed
+        if runner.done.is_set() or not (runner.is_leaving or runner.alloc_id in self._stops):
+            return False
+        is_older = old.job.key == new.job.key and old.job.version < new.job.version
+        return (
+            is_older
+            and new.job.group(old.group.name) is None
+            and bool(shared_resource(old.group, [new.group]))
+        )
 
     def lives(self, alloc_id: str) -> bool:
         """Whether an allocation is on this node and has not ended."""

@@ -47,6 +47,7 @@ class Outcome(msgspec.Struct):
     queued: dict[str, int] = {}
     #: the groups whose placements `depends_on` has held back.
     held: dict[str, Hold] = {}
+    budget_waits: dict[str, str] = {}
     later: list[tuple[int, Allocation]] = []
     #: (when, allocation): marked unknown now, and lost at that time.
     unknown: list[tuple[int, Allocation]] = []
@@ -65,6 +66,8 @@ class Outcome(msgspec.Struct):
         self.later.extend(decision.later)
         if decision.is_gated:
             self.held[decision.name] = self.input.holds[decision.name]
+        if decision.budget_wait is not None:
+            self.budget_waits[decision.name] = decision.budget_wait.value
         self.unknown.extend(decision.unknown)
         self.delayed.extend(decision.delayed)
         self.marks.extend(AllocMark(alloc_id=alloc.id, reconnected=True) for alloc in decision.reconnected)
@@ -107,6 +110,7 @@ class Outcome(msgspec.Struct):
             priority=source.priority,
             all_at_once=bool(job and job.all_at_once),
             snapshot_index=self.input.index,
+            uses_budget=bool(self.stops and (self.input.for_updates or self.input.for_moves)),
             blocks=tuple(self.blocks),
             allocs=tuple(self.allocs),
             node_epochs={node: int(epochs[row_of[node]]) for node in nodes},
@@ -143,6 +147,7 @@ class Outcome(msgspec.Struct):
             class_eligibility={},
             escaped_computed_class=False,
             quota_limit_reached="",
+            budget_waits=self.budget_waits,
             awaited={name: each.reason for name, each in self.held.items() if not each.is_final},
             abandoned={name: each.reason for name, each in self.held.items() if each.is_final},
         )

@@ -35,6 +35,7 @@ from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
 from daemon.scheduler.reconcile.decision import NODE_LOST, UPDATED, GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
+from daemon.scheduler.reconcile.pacing import Pacing
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
 
 
@@ -119,10 +120,10 @@ class _System:
         stuck = stuck_on_lost_nodes(allocs, self.nodes)
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         self._stop(decision.stops)
-        self.outcome.waits(decision)
         before, placed = len(self.outcome.blocks), Placed()
         if group.count > 0:
             self._place(group, decision, destructive, missing, placed)
+        self.outcome.waits(decision)
         fresh = sum(block.count for block in self.outcome.blocks[before:])
         fresh += sum(not alloc.previous_allocation for alloc in placed.allocs)
         self.settled[group.name] = decision.settled and not fresh
@@ -163,7 +164,7 @@ class _System:
             budget = deployment.budget(held, self.job.job_modify_index, len(destructive))
         decision.destructive = [
             Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
-            for alloc in destructive[:budget]
+            for alloc in Pacing(self.input, group, decision).updates(destructive, budget)
         ]
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting

@@ -30,7 +30,9 @@ from daemon.server.controller import Controller
 from daemon.server.csi.controller import CSIController
 from daemon.server.dependencies import DependencyController
 from daemon.server.deployments.controller import DeploymentController
-from daemon.server.deployments.rolling_restart import RollingRestarts
+from daemon.server.disruptions.controller import BudgetController
+from daemon.server.disruptions.grants import Grants
+from daemon.server.disruptions.waits import Waits
 from daemon.server.drain.controller import DrainController
 from daemon.server.gc.controller import GcController
 from daemon.server.gc.rules import Ages
@@ -83,6 +85,8 @@ class Leader:
         self._controllers: list[Controller] = []
         #: the topics of an entry -> the controllers that observe one of them.
         self._observers: dict[tuple[str, ...], list[Controller]] = {}
+        self.waits = Waits()
+        self.grants = Grants(context, self.waits)
         add = self._add
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
@@ -94,17 +98,17 @@ class Leader:
         self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
         repositories = Repositories(context, tokens)
-        self.volumes = add(VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet))
+        self.volumes = add(
+            VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
+        )
         add(StateBackups(context, repositories, encrypter))
-        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine, routes))
+        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine, routes, self.waits))
         self.routes = add(routes)
         self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
         self.rebalance = add(RebalanceController(context))
-        add(DrainController(context))
-        add(DeploymentController(context))
-        add(DependencyController(context))
+        self._add_planned_work()
         add(QuotaRegion(context))
         add(Purges(context))
         add(Revocations(context, regions))
@@ -125,12 +129,18 @@ class Leader:
             failed_on=self.quarantine.failed_on,
         )
         self.admission = Admission(config.limits, self._load)
-        self.restarts = RollingRestarts(context)
         self._scope = Scope("leader", on_failure=on_failure)
 
     def _add(self, controller: C) -> C:
         self._controllers.append(controller)
         return controller
+
+    def _add_planned_work(self) -> None:
+        """The controllers that go by the availability of instances."""
+        self._add(DrainController(self._context, self.waits))
+        self._add(BudgetController(self._context, self.waits))
+        self._add(DeploymentController(self._context))
+        self._add(DependencyController(self._context))
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""

@@ -10,13 +10,14 @@ Not here: history, waiting for changes, access rights.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import decode
 from daemon.model.deployment import Deployment
+from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, check
 from daemon.model.evaluation import Evaluation
@@ -398,6 +399,15 @@ class State:
     def restarting(self, key: JobKey, now_ns: int) -> list[str]:
         """Ids of a job's running allocations with a task that waits for a restart, or has just had one."""
         return self._tables.allocs.restarts.of_job(key, now_ns)
+
+    def restarted(self, key: JobKey) -> Collection[str]:
+        """Ids of a job's running allocations that have a restart among their events. Do not keep them."""
+        return self._tables.allocs.restarts.ever(key)
+
+    def grants(self, key: JobKey) -> Mapping[str, Grant]:
+        """A job's recent permissions to stop or restart, by allocation id."""
+        row = self._tables.disruptions.get(key)
+        return row.grants if row is not None else {}
 
     def versions_in_use(self, namespace: str, job_id: str) -> list[int]:
         """Job versions that stored allocations refer to."""

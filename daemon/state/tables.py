@@ -26,6 +26,7 @@ from daemon.model.autopilot import AutopilotConfig
 from daemon.model.backup import BackupRepository
 from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
+from daemon.model.disruption import JobDisruptions
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import JobFailures
 from daemon.model.ingress import HostCertificate, IngressSettings
@@ -231,6 +232,7 @@ class Tables:
         self.launches = table("launches", Launches, _job_key, "launches")
         self.failures = table("failures", JobFailures, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
+        self.disruptions = table("disruptions", JobDisruptions, _job_key, "disruptions")
         self.rebalance = table("rebalance", Rebalance, lambda row: "", "rebalance", _FEW)
         self.auto_rebalance = table("auto_rebalance", AutoRebalance, lambda row: "", "rebalance", _FEW)
         self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")

@@ -204,7 +204,7 @@ class DockerDriver(Driver):
             raise
         finally:
             self._starting.discard(task.id)
-        ip, port = await self._address(container_id)
+        ip, port, pid = await self._network_facts(container_id)
         state = HandleState(
             container_id=container_id,
             name=name,
@@ -215,23 +215,23 @@ class DockerDriver(Driver):
             collect_logs=not (task.logs.disabled or self.settings.disable_log_collection),
             ip=ip,
             port=port,
+            pid=pid,
             joined=joins_allocation(task, config),
         )
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
 
-    async def _address(self, container_id: str) -> tuple[str, int]:
-        """The container's own address, and its lowest exposed port; "" when it has no address, or has ended already."""
+    async def _network_facts(self, container_id: str) -> tuple[str, int, int]:
+        """The `ip`, `port` and `pid` of its handle. They are empty if the container has ended already."""
         try:
             container = await self.engine.inspect(container_id)
         except DriverError:
-            return "", 0
+            return "", 0, 0
         found = container.get("NetworkSettings", {})
         networks = (found, *(found.get("Networks") or {}).values())
-        return next((each["IPAddress"] for each in networks if each.get("IPAddress")), ""), exposed_port(
-            container
-        )
+        ip = next((each["IPAddress"] for each in networks if each.get("IPAddress")), "")
+        return ip, exposed_port(container), container.get("State", {}).get("Pid", 0)
 
     def _track(self, task_id: str, state: HandleState) -> None:
         pump = None
@@ -255,7 +255,12 @@ class DockerDriver(Driver):
 
     def _handle(self, task_id: str, state: HandleState) -> TaskHandle:
         return TaskHandle(
-            driver=self.name, task_id=task_id, state=encode_state(state), ip=state.ip, port=state.port
+            driver=self.name,
+            task_id=task_id,
+            state=encode_state(state),
+            ip=state.ip,
+            port=state.port,
+            pid=state.pid,
         )
 
     def _report(self, task_id: str, message: str) -> None:

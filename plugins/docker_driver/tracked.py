@@ -42,6 +42,7 @@ class HandleState(msgspec.Struct, frozen=True, kw_only=True):
     #: the container's own address; "" where it shares that of the machine.
     ip: str = ""
     port: int = 0
+    pid: int = 0
     #: it is in the network of its allocation.
     joined: bool = False
 

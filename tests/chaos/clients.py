@@ -33,6 +33,9 @@ _NOTE_FILES = ("/volume/notes", "/anonymous/notes", "/uploads/notes", "/settings
 _BODIES = {"shop": "[0-9a-f-]{36}", "db": "stored\n", "notes": "written\n"}
 _API_PORT = 4646
 _TIMEOUT_S = 15
+#: the shop takes this long to respond at `_SLOW_PATH`.
+SLOW_REQUEST_S = 15
+_SLOW_PATH = "/export"
 #: the worker calls every second, and the report every 20 s; a brief fault may cost some of its launches.
 _SILENCE_S = {"worker": 10, "report": 120}
 
@@ -94,6 +97,10 @@ class Clients:
         ):
             yield
 
+    def slow_requests(self) -> Repeated:
+        """Keeps several requests open at each instance of the shop."""
+        return Repeated(self._export, 1)
+
     def is_served(self, job: str) -> bool:
         """Whether the latest requests for the job have all succeeded, which takes in each ingress."""
         latest = self.timeline.requests_of(job)[-3:]
@@ -125,6 +132,8 @@ class Clients:
             with closing(http.client.HTTPConnection(parts.netloc)) as connection:
                 connection.sock = socket.create_connection(address, _TIMEOUT_S)
                 connection.sock = self.tls.wrap_socket(connection.sock, server_hostname=parts.hostname)
+                if parts.path == _SLOW_PATH:
+                    connection.sock.settimeout(SLOW_REQUEST_S + _TIMEOUT_S)
                 connection.request(method, parts.path, headers=headers)
                 response = connection.getresponse()
                 return response, response.read().decode(errors="replace")
@@ -154,6 +163,9 @@ class Clients:
         instance = self._request("shop", f"{SHOP}/", "GET")
         if instance is not None:
             self._shop_instances[instance] = time.monotonic()
+
+    def _export(self) -> None:
+        self._request("shop", SHOP + _SLOW_PATH, "GET")
 
     def _order(self) -> None:
         number = next(self._numbers)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+
+import psutil
 
 from tests.chaos import audits
 from tests.chaos.checks import RESTART_S
+from tests.chaos.clients import SLOW_REQUEST_S
 from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
 from tests.chaos.machine import NO_PUBLIC_FORWARDING, Machine
 from tests.chaos.programs import Refusal, expect, pause, retry, wait_until
@@ -86,8 +90,8 @@ def failing_version(cluster: Cluster) -> None:
 
 def scale(cluster: Cluster) -> None:
     with _changing_shop(cluster, "scale"):
-        for count in (COUNTS["shop"] + 1, COUNTS["shop"] - 1):
-            # it is refused until the deployment of the previous count has ended
+        for count in (COUNTS["shop"] - 1, COUNTS["shop"] + 1):
+            # version 0.4 refuses it until the deployment of the previous count has ended
             cluster.insist(f"job scale shop {count}")
             _wait_for_instances(cluster, count)
 
@@ -111,6 +115,23 @@ def rename_route(cluster: Cluster) -> None:
     with _changing_shop(cluster, "rename-route"):
         cluster.encamp(_run_shop(cluster, f"-detach -var canary=1 {renamed}"))
         _wait_for_canary(cluster)
+
+
+def rename_group(cluster: Cluster) -> None:
+    text = (cluster.share / "shop.nomad.hcl").read_text()
+    (cluster.share / "renamed.nomad.hcl").write_text(text.replace('group "web"', 'group "site"'))
+    with _changing_shop(cluster, "rename-group"):
+        cluster.encamp(f"job run -var version={cluster.versions['shop']} renamed.nomad.hcl")
+        expect("the end of the old group", lambda: cluster.values_in("shop", "NOMAD_GROUP_NAME") == {"site"})
+
+
+def sick(cluster: Cluster) -> None:
+    """The oldest instance fails its check. An operation that does not replace it must wait for its recovery."""
+    process = min(cluster.processes_of("shop"), key=psutil.Process.create_time)
+    with cluster.operation("sick", alerts=("shop",)), suppress(psutil.NoSuchProcess):
+        process.send_signal(signal.SIGUSR1)
+        wait_until(lambda: not process.is_running(), 60)
+        process.send_signal(signal.SIGUSR2)
 
 
 # ---- nodes ----
@@ -168,6 +189,8 @@ def reboot(cluster: Cluster) -> None:
     machine = cluster.victim()
     interrupts = ("worker", *cluster.bound_to(machine))
     with cluster.operation("reboot", machine, interrupts=interrupts), cluster.out_of_dns(machine):
+        # a load balancer lets the open requests to an ingress node end
+        pause(SLOW_REQUEST_S)
         try:
             machine.shut_down()
         finally:

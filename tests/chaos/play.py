@@ -13,8 +13,6 @@ from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, wait_u
 from tests.chaos.rounds import ACTIONS, Round
 from tests.chaos.timeline import JOBS, Timeline
 
-#: between the starts of two actions, so that the second one meets the first in its middle.
-_STAGGER_S = 3
 #: a job that does not return must be watched until its alert is due.
 _WATCH_S = checks.ALERT_S + 10
 #: an alert is resolved after 15 s without its condition, after 60 s the second time, and messages are 30 s apart.
@@ -34,8 +32,12 @@ def play(cluster: Cluster, round_: Round) -> Result:
     cluster.target = round_.target
     allocations = cluster.values_in("notes", "NOMAD_ALLOC_ID")
     with cluster.clients.watching(), Repeated(partial(audits.single_writer, cluster), 2):
-        at_once(partial(_act, cluster, round_), round_.actions)
-        is_clean = _recovers(cluster) and _servers_respond(cluster) and _resolves_alerts(cluster)
+        with cluster.clients.slow_requests():
+            at_once(partial(_act, cluster, round_), round_.actions)
+            ended_s = time.monotonic()
+        # what the last command has ordered may not have reached the clients yet
+        pause(max(0, ended_s + 12 - time.monotonic()))
+        is_clean = _recovers(cluster, ended_s) and _servers_respond(cluster) and _resolves_alerts(cluster)
         # a job that does not serve has been reported already
         if cluster.clients.is_served("db"):
             audits.rows(cluster)
@@ -47,7 +49,8 @@ def play(cluster: Cluster, round_: Round) -> Result:
 
 
 def _act(cluster: Cluster, round_: Round, name: str) -> None:
-    pause(_STAGGER_S * round_.actions.index(name))
+    earlier = round_.actions[: round_.actions.index(name)]
+    pause(sum(ACTIONS[other].head_start_s for other in earlier))
     try:
         ACTIONS[name].run(cluster)
     except Failure as failure:
@@ -58,10 +61,7 @@ def _act(cluster: Cluster, round_: Round, name: str) -> None:
             print(f"  {name} was refused: {failure}")
 
 
-def _recovers(cluster: Cluster) -> bool:
-    ended_s = time.monotonic()
-    # what the last command has ordered may not have reached the clients yet
-    pause(12)
+def _recovers(cluster: Cluster, ended_s: float) -> bool:
     wait_until(lambda: cluster.clients.outside.called_s["report"] > ended_s, _WATCH_S)
     if wait_until(cluster.is_whole, _WATCH_S):
         return True

@@ -19,6 +19,8 @@ class Action(NamedTuple):
     run: Callable[[Cluster], None]
     #: what it needs for itself, so that it can be undone: two actions run at once only if these are disjoint.
     owns: frozenset[str]
+    #: the next action of the round begins this much later, and so meets this one in its middle.
+    head_start_s: float = 3
 
 
 def _actions(owns: str, *functions: Callable[[Cluster], None]) -> dict[str, Action]:
@@ -30,7 +32,8 @@ def _actions(owns: str, *functions: Callable[[Cluster], None]) -> dict[str, Acti
 
 OPERATIONS = {
     **_actions("shop", operations.deploy, operations.canary, operations.failing_version, operations.scale),
-    **_actions("shop", operations.edit_route, operations.rename_route),
+    **_actions("shop", operations.edit_route, operations.rename_route, operations.rename_group),
+    "sick": Action(operations.sick, frozenset({"checks"}), head_start_s=10),
     **_actions("restarts", operations.restart),
     **_actions("nodes", operations.drain, operations.rebalance),
     **_actions("nodes db notes", operations.evacuate),

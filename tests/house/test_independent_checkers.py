@@ -7,7 +7,7 @@ import pytest
 from tests import ROOT
 
 SIMULATION = ROOT / "tests" / "sim"
-#: these run the production code, replace a part of it, or act as its user. Any other module may be a checker.
+#: these run the production code, or replace a part of it. Any other module may be a checker.
 NOT_CHECKERS = {
     "bugs.py",
     "disks.py",
@@ -17,7 +17,6 @@ NOT_CHECKERS = {
     "template_files.py",
     "volume_data.py",
     "workers.py",
-    "mixed/operations.py",
 }
 #: messages, their encoding, settings, and the places at which the checkers hear of log entries.
 ALLOWED = (
@@ -66,7 +65,8 @@ def test_no_checker_imports_a_decision():
     "text",
     [
         "from daemon.server.job_health import health_of",
-        "from daemon.model.health import is_judged",
+        "from daemon.model.health import health_rules",
+        "from daemon.health.budget import Budget",
         "from daemon.model import health",
         "def check():\n    import daemon.findings",
     ],

@@ -127,7 +127,7 @@ def test_no_known_failure_covers_a_job_that_stays_down(monkeypatch):
     monkeypatch.setattr(play, "wait_until", lambda condition, limit_s: False)
     seen = Timeline([Step(name, 0) for name in ACTIONS])
     cluster = Mock(timeline=seen, **{"clients.is_served": lambda job: job != "db"})
-    assert not play._recovers(cluster)
+    assert not play._recovers(cluster, ended_s=0)
     new = known_failures.unexplained(seen.violations, known_failures.load())
     assert [(violation.check, violation.subject) for violation in new] == [("still-down", "db")]
 

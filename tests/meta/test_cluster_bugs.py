@@ -13,6 +13,7 @@ pytestmark = pytest.mark.timeout(600)
 
 #: caught by one of their first seeds, in seconds.
 QUICKLY_CAUGHT = (
+    "spare one instance too many",
     "unlist an instance whose check was edited",
     "offer the instances of unreachable nodes",
     "answer from a state that lags",

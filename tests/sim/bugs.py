@@ -22,6 +22,7 @@ from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import deltas, view
+from daemon.health.budget import Budget
 from daemon.model.plan import PlanResult
 from daemon.model.volume import Step
 from daemon.node import allocations
@@ -235,6 +236,17 @@ def _without_alerts_of(kind):
 
 
 BUGS = {
+    "spare one instance too many": Bug(
+        Budget,
+        "spare",
+        lambda real: lambda budget, max_parallel: real(budget, max_parallel + 1),
+        "disruption-budget",
+        10,
+        "mixed_alone",
+    ),
+    "signal a task during its requests": Bug(
+        services, "routed_listeners", lambda real: lambda *_: [], "cut-request", 10, "mixed_alone"
+    ),
     "take a starting instance for healthy": Bug(
         services.ServiceHook, "_on_result", _any_result_passes, "disruption-budget", 20, "mixed_alone"
     ),

@@ -120,6 +120,11 @@ class SimProber:
             return Result(good=False, code=503)
         return Result(good=True, code=200)
 
+    async def has_connections(self, listeners):
+        owners = self._machine.world.port_owners
+        tasks = [owners.get((self._machine.address, listener.port)) for listener in listeners]
+        return any(task is not None and task.has_open_request for task in tasks)
+
     def close(self):
         for running in self._running.values():
             for task in running.values():

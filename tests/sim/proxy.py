@@ -42,16 +42,22 @@ class SimProxy:
             if table.pools is not None:
                 self._pools = table.pools
 
-    def targets(self, host, path):
-        """The tasks that a request may be sent to: for each address, the last one that has listened there."""
+    def frontend(self, host, path):
+        """The one that gets a request, or None."""
         matching = [
             frontend
             for frontend in self._frontends
             if frontend.route.host == host and path.startswith(frontend.route.path)
         ]
-        if not matching:
+        return max(matching, key=lambda frontend: len(frontend.route.path), default=None)
+
+    def targets(self, host, path):
+        """The tasks that a request may be sent to: for each address, the last one that has listened there."""
+        frontend = self.frontend(host, path)
+        if frontend is None:
             return []
-        frontend = max(matching, key=lambda frontend: len(frontend.route.path))
+        if frontend.redirect_to:
+            return self.targets(frontend.redirect_to, path)
         tasks = []
         for upstream in self._pools.get(frontend.pool, ()):
             task = self._world.port_owners.get((upstream.address, upstream.port))

@@ -51,13 +51,7 @@ def run_seed(seed, plan=None, *, story=False, bug=""):
     """Run one seed to its end; `bug`: with one of tests.sim.bugs."""
     world = World(seed, story=story)
     cluster = Cluster(world, plan or Plan())
-    with (
-        world.checkers.watching(),
-        switched_on(bug),
-        volumes_in_memory(world.volume_data),
-        templates_in_memory(),
-        simulating(world),
-    ):
+    with running(world, bug):
         cluster.live()
     return Report(
         seed=seed,
@@ -70,6 +64,19 @@ def run_seed(seed, plan=None, *, story=False, bug=""):
         faults=cluster.faults.count,
         story=world.story,
     )
+
+
+@contextlib.contextmanager
+def running(world, bug=""):
+    """All that a cluster needs in place of the real world."""
+    with (
+        world.checkers.watching(),
+        switched_on(bug),
+        volumes_in_memory(world.volume_data),
+        templates_in_memory(),
+        simulating(world),
+    ):
+        yield
 
 
 @contextlib.contextmanager
@@ -131,13 +138,16 @@ class Cluster:
         self.faults = Faults(world, self.servers, self.nodes)
         self.users = Users(world, addresses, [node.identity.node_id for node in self.nodes], plan.operations)
 
-    def live(self):
-        """The whole story."""
-        world, plan = self.world, self.plan
+    def boot(self):
         for server in self.servers:
             server.boot()
         for node in self.nodes:
-            world.later(node.machine.random.uniform(0.0, 3.0), node.boot)
+            self.world.later(node.machine.random.uniform(0.0, 3.0), node.boot)
+
+    def live(self):
+        """The whole story."""
+        world, plan = self.world, self.plan
+        self.boot()
         world.later(2.0, self.users.start, plan.users)
         expected = SCENARIOS[plan.scenario](self) if plan.scenario else ()
         self.faults.start(plan.faults, plan.virtual_s)

@@ -51,6 +51,9 @@ class SimTask:
         self.responds_from_s = self.first_response_s
         #: when it last stopped responding.
         self.responded_until_s = -inf
+        self.request_s = float(config.env.get("REQUEST_S", 0))
+        #: when the last request that it has accepted ends.
+        self.busy_until_s = -inf
         #: the name of a `per_alloc` volume -> its directory.
         self.volumes = {}
         for mount in config.mounts:
@@ -79,6 +82,14 @@ class SimTask:
         if not self.is_running or self.hangs or self.signalled_s is not None:
             return False
         return self._now_s >= self.responds_from_s
+
+    @property
+    def has_open_request(self):
+        return self.responds and self._now_s < self.busy_until_s
+
+    def accept_request(self):
+        if self.responds:
+            self.busy_until_s = self._now_s + self.request_s
 
     def hang(self):
         self.machine.world.note(self.machine.name, "task hangs", self)

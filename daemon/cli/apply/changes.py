@@ -30,6 +30,7 @@ from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.rollout import for_region
+from daemon.model.route_changes import shared_resource
 from daemon.model.scopes import Namespace
 
 _MARKS = {CREATE: "+", UPDATE: "~", REMOVE: "-"}
@@ -120,6 +121,7 @@ class Run:
         if not isinstance(each, DeclaredJob):
             return Difference(CREATE) if is_new else each.compare(self.session)
         job = each.job
+        each.replaces = self._replaced_by(each)
         if space is not None:
             job = replace(job, node_pool=job.node_pool or space.default_pool)
             self._check_places(job, space, planned)
@@ -133,6 +135,25 @@ class Run:
             if space is None and Key("pool", "", "", job.node_pool) not in planned:
                 raise
             return each.look_up(self.session)
+
+    def _replaced_by(self, declared: DeclaredJob) -> tuple[str, ...]:
+        """The ids of the pruned jobs whose routes it takes over. Raises: InvalidInput, if they must stop first."""
+        if self.prune is Prune.NEVER:
+            return ()
+        predecessors = self.left_over.predecessors(declared.key, declared.job)
+        for old in predecessors:
+            for group in old.task_groups:
+                if self.prune is Prune.LAST and (shared := shared_resource(group, declared.job.task_groups)):
+                    raise InvalidInput(
+                        f"it cannot take over the routes of job {old.id!r} without an outage, because both use "
+                        f"{shared}; -prune-first stops that job first"
+                    )
+        return tuple(old.id for old in predecessors)
+
+    @property
+    def handing_over(self) -> set[Key]:
+        """The jobs that serve routes until their successors are healthy."""
+        return {job.key._replace(name=name) for job in self.jobs for name in job.replaces} & {*self.to_remove}
 
     def _check_places(self, job: Job, space: Namespace, planned: dict[Key, Difference]) -> None:
         """Judge a job by what its namespace will be. Raises: InvalidInput."""

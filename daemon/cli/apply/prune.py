@@ -19,7 +19,9 @@ from daemon.cli.apply.resources import KINDS, Key, Resource
 from daemon.cli.following import rollout
 from daemon.cli.session import Session
 from daemon.cli.text import clean
+from daemon.model.defaults import canonicalize
 from daemon.model.errors import Conflict
+from daemon.model.job import Job
 from daemon.model.rollout import Phase
 from daemon.model.variable import JOBS
 
@@ -69,6 +71,17 @@ class LeftOver:
             if any(each.entries.get(key, Entry()).create_index in (0, index) for each in others.sets):
                 del entries[key]
         self._keep_used({key: each.key for each in declared for key in each.uses})
+
+    def predecessors(self, key: Key, job: Job) -> list[Job]:
+        """The removable jobs that have routes which this job of their namespace claims."""
+        if not self.removable or not job.claims:
+            return []
+        route_ids = {claim.route.id for claim in canonicalize(job).claims}
+        neighbours = (
+            self._stored.get(other) for other in self.removable if other._replace(name=key.name) == key
+        )
+        running = (other for other in neighbours if other is not None and not other.stop)
+        return [other for other in running if any(claim.route.id in route_ids for claim in other.claims)]
 
     def _change_since_plan(self, key: Key) -> str:
         """The reason to keep an object that somebody has written since the plan; "" if nobody has."""

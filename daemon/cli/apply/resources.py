@@ -307,6 +307,8 @@ class DeclaredJob(Resource):
     elsewhere: tuple[Key, ...] = ()
     #: the groups for which the file gives no count.
     uncounted: tuple[str, ...] = ()
+    #: the jobs that this run prunes, and whose routes it takes over.
+    replaces: tuple[str, ...] = ()
     #: when it was compared: the index of the job in the cluster, and the keys for which there was no job.
     modify_index: int = 0
     absent: tuple[Key, ...] = ()
@@ -362,7 +364,7 @@ class DeclaredJob(Resource):
         """The servers also check the job. `job`: what they will make of it, where that is not what they would now."""
         details, actions, self.absent = [], set(), ()
         for key in self.keys:
-            wish = {"job": job or self.job, "only_diff": True, **key.at(session)}
+            wish = {"job": job or self.job, "only_diff": True, "replaces": self.replaces, **key.at(session)}
             if self.job.multiregion is not None:
                 # a request without a region goes to that of its job, which is the first
                 wish["region"] = self.job.multiregion.names[self.keys.index(key)]
@@ -391,6 +393,7 @@ class DeclaredJob(Resource):
             jobs.JOB_REGISTER,
             job=self.job,
             submission=self.source,
+            replaces=self.replaces,
             uncounted=self.uncounted,
             timeout_s=_JOB_S,
             **wish,

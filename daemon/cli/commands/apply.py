@@ -174,7 +174,14 @@ def _finish(run: Run, mark: str, limit_s: float | None) -> int:
             f"{many(len(run.to_remove), 'object')} not removed, because not all jobs are healthy; "
             "-prune-first does not wait for that to remove jobs"
         )
-    run.finish(found, mark, () if code else run.to_remove)
+    removed = [] if code else run.to_remove
+    if limit_s is None and run.handing_over and health.unhealthy(health.current(session, run.jobs, entries)):
+        session.console.warn(
+            f"nothing was removed, because the {min(run.handing_over)} serves its routes until its successor is "
+            "healthy; run the command again then"
+        )
+        removed = []
+    run.finish(found, mark, removed)
     return code
 
 

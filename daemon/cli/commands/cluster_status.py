@@ -14,6 +14,7 @@ from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
 from daemon.api.https import HTTPS_ROOT
 from daemon.api.ingress import ROUTE_LIST
 from daemon.api.node_list import NODE_LIST
+from daemon.api.rebalance import REBALANCE_UNMET_SPREADS
 from daemon.api.volumes import VOLUME_LIST
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -78,6 +79,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
         facts.notifiers = {each.name: each.problem for each in session.call(NOTIFIER_LIST).notifiers}
         facts.routes = session.call(ROUTE_LIST, namespace="*").routes
+        facts.spreads = session.call(REBALANCE_UNMET_SPREADS, namespace="*")
     return facts
 
 

@@ -2,28 +2,29 @@
 
 from __future__ import annotations
 
-import shlex
+import math
 import time
-from typing import Any
+from dataclasses import dataclass
 
 import click
+from msgspec.structs import replace
 
-from daemon.api.allocs import ALLOC_LIST, ALLOC_RESTART, ALLOC_STOP
-from daemon.api.jobs import JOB_GET
+from daemon.api.restarts import JOB_RESTART, JobRestartRequest, JobRestartResponse
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
 from daemon.cli.framework import command, option, verbose_option
-from daemon.cli.restart_plan import batches, replaced_by, restarted, sidecars
+from daemon.cli.legacy_restart import LegacyRestart
 from daemon.cli.session import Session
-from daemon.cli.text import many
+from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
-from daemon.model.alloc import Allocation
-from daemon.model.errors import EncampError, InvalidInput, Unavailable
-from daemon.model.job import Job
+from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.restart import ALL_AT_ONCE, read_batch_size
 
 ACT_S = 60.0
+#: the session fills in the other fields of a request.
+_FIELDS = ("job_id", "cursor", "skip_batch", "batch_size", "group", "task", "all_tasks", "reschedule")
 
 
 @command(
@@ -51,12 +52,17 @@ ACT_S = 60.0
     type=DURATION,
     default=300.0,
     metavar="TIME",
-    help="Timeout for a batch to be running again. Default: 5m.",
+    help="Timeout for a batch to pass its checks again, and for the disruption budget to allow the next. Default: 5m.",
 )
 @option("-group", default="", help="Restart only allocations of this group.")
 @option("-task", default="", help="Restart only this task of each allocation.")
 @option("-all-tasks", is_flag=True, help="Restart all tasks, including sidecars and finished tasks.")
-@option("-all", "everything", is_flag=True, help="Restart all allocations at once.")
+@option(
+    "-all",
+    "everything",
+    is_flag=True,
+    help="Restart all allocations at once, whatever the disruption budget allows.",
+)
 @option(
     "-reschedule",
     is_flag=True,
@@ -90,96 +96,115 @@ def restart(
     on_error: str,
     verbose: bool,
 ) -> int:
-    """Restart the running allocations of a job in batches. Waits after each batch until it runs again."""
+    """Restart the running allocations of a job in batches. Waits after each batch until its checks pass again.
+
+    A batch begins only if its group keeps at least its count minus the batch size available. Failing instances go
+    first, and their checks are not awaited. Ctrl-C prevents further batches.
+    """
     if task and all_tasks:
         raise InvalidInput("-task and -all-tasks are mutually exclusive")
     stub = resolve.job(session, job)
-    pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
-    running = [
-        each
-        for page in pages
-        for each in page.allocations
-        if each.client_status == "running"
-        and not each.server_terminal
-        and (not group or each.task_group == group)
-    ]
-    if not running:
-        raise InvalidInput(
-            f'job "{stub.id}" has no running allocation to restart; `encamp job why {shlex.quote(stub.id)}` says why'
-        )
+    request = JobRestartRequest(
+        job_id=stub.id,
+        namespace=stub.namespace,
+        batch_size=ALL_AT_ONCE if everything else batch_size,
+        group=group,
+        task=task,
+        all_tasks=all_tasks,
+        reschedule=reschedule,
+    )
     follower = Follower(session, stub.namespace, verbose=verbose)
-    spec = session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job
-    work = batches(running, "100%" if everything else batch_size)
+    steps = _Steps(session, follower, request, timeout_s)
     failed = 0
-    for number, batch in enumerate(work, 1):
-        follower.say([Line(f"Batch {number} of {len(work)}: {many(len(batch), 'allocation')}", info=True)])
-        one = _Batch(session, follower, spec, batch, task, all_tasks, reschedule)
-        try:
-            one.act()
-            one.wait(timeout_s)
-        except EncampError as error:
-            failed += 1
+    while True:
+        if failure := steps.run_batch():
             if on_error == "fail":
-                raise
-            session.console.warn(str(error))
-        if number < len(work) and batch_wait_s:
-            time.sleep(batch_wait_s)
+                raise Unavailable(failure)
+            session.console.warn(failure)
+            failed += 1
+        if not steps.request.cursor:
+            break
+        time.sleep(batch_wait_s)
     if failed:
-        follower.say(
-            [Line(f"{failed} of {len(work)} {'batch' if len(work) == 1 else 'batches'} failed", info=True)]
-        )
+        noun = "batch" if steps.batches == 1 else "batches"
+        follower.say([Line(f"{failed} of {steps.batches} {noun} failed", info=True)])
         return 1
-    follower.say([Line(f'Job "{stub.id}": {many(len(running), "allocation")} restarted', info=True)])
+    follower.say([Line(f'Job "{stub.id}": {many(steps.restarted, "allocation")} restarted', info=True)])
     return 0
 
 
-class _Batch:
-    """Allocations that are restarted at the same time."""
+@dataclass
+class _Steps:
+    """Asks the servers for one step after the other, and prints what they have done."""
 
-    def __init__(
-        self,
-        session: Session,
-        follower: Follower,
-        job: Job,
-        allocs: list[Allocation],
-        task: str,
-        all_tasks: bool,
-        reschedule: bool,
-    ) -> None:
-        self._session, self._follower, self._job = session, follower, job
-        self._allocs, self._task, self._all_tasks, self._reschedule = allocs, task, all_tasks, reschedule
+    session: Session
+    follower: Follower
+    request: JobRestartRequest
+    timeout_s: float
+    batches: int = 0
+    restarted: int = 0
+    _legacy: LegacyRestart | None = None
 
-    def act(self) -> None:
-        """Request the restart of all allocations in the batch."""
-        for alloc in self._allocs:
-            at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace}
-            if self._reschedule:
-                self._session.call(ALLOC_STOP, **at)
-            else:
-                self._session.call(
-                    ALLOC_RESTART, task=self._task, all_tasks=self._all_tasks, timeout_s=ACT_S, **at
+    def run_batch(self) -> str:
+        """Returns why the batch has failed, or "". Raises: Unavailable, if the budget allows none in time."""
+        answer = self._begin()
+        until_s = time.monotonic() + self.timeout_s
+        while answer.pending:
+            answer = self._step()
+            self.follower.say(Line(f'Allocation "{alloc_id[:8]}" is running') for alloc_id in answer.finished)
+            for warning in answer.warnings:
+                self.session.console.warn(clean(warning))
+            if answer.pending and time.monotonic() > until_s:
+                self._step(skip_batch=True)
+                names = ", ".join(alloc_id[:8] for alloc_id in answer.pending)
+                return (
+                    f"not running again with passing checks after {self.timeout_s:g} s: allocation {names}; "
+                    "see `encamp alloc status`"
                 )
-            self._follower.say([Line(f'Allocation "{alloc.id[:8]}" is restarting')])
+        return answer.failure
 
-    def wait(self, timeout_s: float) -> None:
-        """Wait until all allocations run again.
+    def _begin(self) -> JobRestartResponse:
+        until_s = time.monotonic() + self.timeout_s
+        said = ""
+        answer = self._step()
+        while answer.cursor and not answer.begun:
+            if answer.waiting and time.monotonic() > until_s:
+                left = many(answer.remaining, "allocation")
+                raise Unavailable(f"{left} not restarted after {self.timeout_s:g} s. {clean(answer.waiting)}")
+            if answer.waiting not in ("", said):
+                said = answer.waiting
+                self.follower.say([Line(clean(said))])
+            answer = self._step()
+        if answer.begun:
+            self._announce(answer)
+        return answer
 
-        Raises: Unavailable with the ids of those that do not.
-        """
-        until = time.monotonic() + timeout_s
-        left = list(self._allocs)
-        while True:
-            now = {each.id: each for each in self._follower.changed(ALLOC_LIST, job=self._job.id).allocations}
-            for before in list(left):
-                after = replaced_by(before, now) if self._reschedule else now.get(before.id)
-                spared = frozenset[str]() if self._all_tasks else sidecars(self._job, before.task_group)
-                if after is not None and restarted(before, after, self._task, self._reschedule, spared):
-                    left.remove(before)
-                    self._follower.say([Line(f'Allocation "{after.id[:8]}" is running')])
-            if not left:
-                return
-            if time.monotonic() > until:
-                names = ", ".join(each.id[:8] for each in left)
-                raise Unavailable(
-                    f"not running again after {timeout_s:g} s: allocation {names}; see `encamp alloc status`"
-                )
+    def _announce(self, answer: JobRestartResponse) -> None:
+        self.batches += 1
+        self.restarted += len(answer.begun)
+        later = math.ceil(answer.remaining / read_batch_size(self.request.batch_size, answer.total))
+        title = f"Batch {self.batches} of {self.batches + later}: {many(len(answer.begun), 'allocation')}"
+        self.follower.say([Line(title, info=True)])
+        if not answer.failure:
+            self.follower.say(Line(f'Allocation "{alloc_id[:8]}" is restarting') for alloc_id in answer.begun)
+
+    def _step(self, *, skip_batch: bool = False) -> JobRestartResponse:
+        request = replace(self.request, skip_batch=skip_batch)
+        answer = self._legacy.step(request) if self._legacy is not None else self._call(request)
+        self.request = replace(self.request, cursor=answer.cursor)
+        return answer
+
+    def _call(self, request: JobRestartRequest) -> JobRestartResponse:
+        fields = {name: getattr(request, name) for name in _FIELDS}
+        if request.cursor:
+            return self.follower.fetch(JOB_RESTART, timeout_s=ACT_S, **fields)
+        try:
+            return self.session.call(JOB_RESTART, namespace=request.namespace, timeout_s=ACT_S, **fields)
+        except Unavailable as error:
+            if not error.details.get("too_old"):
+                raise
+        self.session.console.warn(
+            "a server is older than 0.5, so the restart does not wait for checks; use -batch-wait"
+        )
+        self._legacy = LegacyRestart(self.session, request)
+        return self._legacy.step(request)

@@ -35,8 +35,9 @@ def scale(
 ) -> int:
     """Change the count of a group. A job with one group needs no GROUP.
 
-    The servers refuse the change during a deployment of the job, when the job is stopped, and when the count is outside
-    the limits of the group's scaling block. Exits 2 when something could not be placed.
+    During a deployment, and after one has failed, the group grows with the last stable version. Surplus instances stop
+    when the remaining ones are available. The servers refuse the change when the job is stopped, and when the count is
+    outside the limits of the group's scaling block. Exits 2 when something could not be placed.
     """
     if len(words) > 2 or not words[-1].isdigit():
         raise InvalidInput("write `job scale JOB [GROUP] COUNT`, with a count of 0 or more")

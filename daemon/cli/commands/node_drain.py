@@ -132,6 +132,8 @@ def drain(
 def _say(
     session: Session, node: NodeStub, answer: NodeDrainResponse, as_json: bool, *, enable: bool, keep: bool
 ) -> None:
+    for warning in answer.warnings:
+        session.console.warn(warning)
     left = "stays ineligible" if keep else "is eligible again"
     change = "set" if enable else f"unset; it {left}"
     session.show(answer, f'Node "{node.id}" drain strategy {change}', as_json=as_json)

@@ -43,6 +43,9 @@ PATIENCE_S = 30.0
 EVAL_LIMIT_S = 300.0
 #: a deployment has its own deadlines; this limit only prevents a script from waiting for ever.
 DEPLOYMENT_S = 24 * 3600.0
+#: how often the servers are asked what waits for the disruption budget, and about how many jobs.
+_WAITS_S = 10.0
+_WAITING_JOBS_MAX = 5
 
 
 class Follower:
@@ -60,6 +63,8 @@ class Follower:
         self._watch = AllocWatch(verbose=verbose)
         #: group -> what it was last said to wait for.
         self._waiting: dict[str, str] = {}
+        self._budget_waits: list[str] = []
+        self._budget_due_s = time.monotonic() + _WAITS_S
 
     def say(self, lines: Iterable[Line]) -> None:
         """Print lines with the time of day."""
@@ -132,6 +137,12 @@ class Follower:
                 return Verdict(
                     Outcome.FAILED, f'Evaluation "{short(each.id)}" finished with status {each.status}{about}'
                 )
+            self.say(
+                Line(
+                    clean(f'Group "{group}": the {disruption} continues when enough instances are available')
+                )
+                for group, disruption in each.budget_waits.items()
+            )
             if not each.next_eval:
                 return Verdict(Outcome.PLACED, f'Evaluation "{short(each.id)}" is complete')
             eval_id = each.next_eval
@@ -162,6 +173,20 @@ class Follower:
         self.say(Line(clean(f'Group "{group}" waits: {reason}')) for group, reason in news)
         return groups
 
+    def say_budget_waits(self, jobs: Iterable[tuple[str, str]]) -> None:
+        """From time to time, say what has begun to wait for the budget of these jobs: (namespace, id)."""
+        if time.monotonic() < self._budget_due_s:
+            return
+        self._budget_due_s = time.monotonic() + _WAITS_S
+        waits = []
+        for namespace, job_id in sorted(set(jobs))[:_WAITING_JOBS_MAX]:
+            # this is only information, and the token may lack the right
+            with suppress(EncampError):
+                answer = self._session.call(JOB_WHY, id=job_id, namespace=namespace)
+                waits += [clean(f'Job "{job_id}": {wait}') for wait in answer.waits]
+        self.say(Line(wait) for wait in waits if wait not in self._budget_waits)
+        self._budget_waits = waits
+
     def health(
         self, job: Job, version: int, limit_s: float, *, since_index: int, until_healthy: bool = False
     ) -> Verdict:
@@ -187,8 +212,12 @@ class Follower:
                 ),
                 None,
             )
+            if row is not None and row.scaled_groups:
+                scaled = self.fetch(JOB_GET, id=job.id).job
+                judge.job = scaled if scaled.version == version else judge.job
             news, ended = deployment.step(row, self.allocs)
             self._dependencies(job)
+            self.say_budget_waits([(self._namespace, job.id)])
             ruled = deployment.ruled(row)
             lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=ruled, waiting=self._waiting)
             self.say([*news, *lines, *self._poll(checks)])

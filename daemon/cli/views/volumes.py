@@ -17,7 +17,7 @@ STEPS = {
     Step.COPY: "copying the data",
     Step.SYNC: "copying the last changes",
     Step.RESTORE: "restoring the snapshot into a new directory",
-    Step.WAIT: "waiting until no batch job uses the volume",
+    Step.WAIT: "waiting until no batch job uses the volume, and any other replicas are available",
     Step.STOP: "stopping the allocations that use the volume",
     Step.CHECK: "preparing the backup",
     Step.BACKUP: "storing a snapshot",

@@ -16,6 +16,8 @@ def why(answer: JobWhyResponse) -> Report:
     lines: Report = [Spans(f'Job "{clean(answer.id)}": ', Styled(clean(headline), style))]
     for group in answer.groups:
         lines += _group(group)
+    for text in (*answer.waits, *answer.notes):
+        lines += ["", clean(text)]
     if answer.blocked_eval:
         lines += ["", f"Evaluation {answer.blocked_eval[:8]} is blocked until capacity becomes available."]
     return lines

@@ -159,6 +159,7 @@ function groupsCard(page, job, why) {
   const groups = job.TaskGroups;
   const notes = (why.Groups ?? []).slice(0, GROUPS_MAX).filter((each) => each.Autoscaling)
     .map((each) => h("p.note.muted", `Autoscaling of ${each.Group}: ${each.Autoscaling}.`));
+  notes.push(...[...why.Waits ?? [], ...why.Notes ?? []].map((text) => h("p.note", text)));
   return card("Groups", [notes, table(columns, groups.slice(0, GROUPS_MAX))], groups.length > GROUPS_MAX && muted(`${GROUPS_MAX} of ${number(groups.length)}`));
 }
 

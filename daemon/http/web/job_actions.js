@@ -1,13 +1,13 @@
 // What can be done to a job and its deployment.
 
-import { get, path, put, remove, sleep } from "./api.js";
+import { path, put, remove } from "./api.js";
 import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import { plural, short } from "./format.js";
 import { go, to } from "./page.js";
 import { field } from "./widgets.js";
 
-const RESTART_MS = 120_000;
+const RESTART_MS = 300_000;
 
 const change = (job, part, body) => put(path`job/${job.ID}` + part, { namespace: job.Namespace }, body);
 
@@ -30,9 +30,9 @@ export function jobActions(page, job, why) {
       work: () => change(job, "/periodic/force").then(() => `${job.ID} was launched.`),
     }, "primary"),
     job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
-    job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Allocations.Restart", {
+    job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Job.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
-      body: h("p", "The job's allocations are restarted in place, one at a time. Closing this dialog cancels the remaining restarts."),
+      body: h("p", "The job's allocations are restarted in place, one at a time, while the others are available. Closing this dialog cancels the remaining restarts."),
     }),
     stop("Stop", false, "All of the job's allocations are stopped. You can start the job again later."),
   ];
@@ -67,25 +67,26 @@ function dispatch(page, job) {
 }
 
 async function restart(job, { signal, report }) {
-  const query = { namespace: job.Namespace };
   addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
-  const all = await get(path`job/${job.ID}/allocations`, query);
-  const allocs = all.filter((each) => each.ClientStatus === "running" && each.DesiredStatus === "run");
-  for (const [at, { ID, Name }] of allocs.entries()) {
-    if (signal.aborted) return `${at} of ${plural(allocs.length, "allocation")} were restarted.`;
-    report(`Restarting ${Name}, ${at + 1} of ${allocs.length}…`);
-    const before = (await get(path`allocation/${ID}`, query)).TaskStates;
-    await put(path`client/allocation/${ID}/restart`, query);
-    const isBack = ([name, now]) => before[name]?.State !== "running" || (now.State === "running" && now.StartedAt !== before[name].StartedAt);
-    for (const until = Date.now() + RESTART_MS; !signal.aborted; await sleep(300, signal)) {
-      const alloc = await get(path`allocation/${ID}`, query);
-      if (Object.entries(alloc.TaskStates).every(isBack)) break;
-      if (Date.now() > until || !["running", "pending"].includes(alloc.ClientStatus)) {
-        throw new Error(`${Name} (${short(ID)}) did not run again, so the remaining allocations were not restarted.`);
-      }
+  const warnings = [];
+  let step = { Cursor: "" };
+  let restarted = 0;
+  let until = Date.now() + RESTART_MS;
+  do {
+    step = await change(job, "/restart", { Cursor: step.Cursor });
+    if (step.Failure) throw new Error(`${step.Failure}. The remaining allocations were not restarted.`);
+    warnings.push(...step.Warnings ?? []);
+    restarted += step.Begun?.length ?? 0;
+    if (step.Begun?.length || step.Finished?.length) until = Date.now() + RESTART_MS;
+    const pending = (step.Pending ?? []).map((id) => short(id)).join(", ");
+    if ((pending || step.Waiting) && Date.now() > until) {
+      const reason = step.Waiting || `Allocation ${pending} does not pass its checks again.`;
+      throw new Error(`${reason} The remaining allocations were not restarted.`);
     }
-  }
-  return `Restarted ${plural(allocs.length, "allocation")}.`;
+    report(step.Waiting || `Restarting ${restarted} of ${step.Total}…`);
+  } while (step.Cursor && !signal.aborted);
+  if (step.Cursor) return `${restarted} of ${plural(step.Total, "allocation")} were restarted.`;
+  return [`Restarted ${plural(restarted, "allocation")}.`, ...warnings].join(" ");
 }
 
 export function scale(page, job, group) {

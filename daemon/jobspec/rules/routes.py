@@ -6,7 +6,8 @@ import re
 from collections import Counter
 
 from daemon.jobspec.rules.policies import one_of
-from daemon.jobspec.rules.problem import Report
+from daemon.jobspec.rules.problem import Report, step
+from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.route import NO_TLS, TLS_MODES, Route
 from daemon.model.service import Service
@@ -33,6 +34,25 @@ def check_job_routes(job: Job, report: Report) -> None:
             f"two routes claim the requests for {id_}",
             "give one of them another host or path",
         )
+    for group in job.task_groups:
+        if group.routed and (group.count > 1 or group.target or job.type is JobType.SYSTEM):
+            _check_template_restarts(group, report.below(step("group", group.name)))
+
+
+def _check_template_restarts(group: TaskGroup, report: Report) -> None:
+    for task in group.tasks:
+        if task.lifecycle is not None and not task.lifecycle.sidecar:
+            continue
+        for template in task.templates:
+            # a text without an action, and one that is rendered once, never changes
+            may_change = not template.once and (template.source or template.left_delimiter in template.data)
+            if may_change and template.change_mode == "restart" and not template.rolling:
+                report.below(step("task", task.name)).warn(
+                    "",
+                    f"a change of the template {template.destination!r} restarts all instances at once, "
+                    "which interrupts the group's routes",
+                    "set rolling = true in the template",
+                )
 
 
 def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool, report: Report) -> None:

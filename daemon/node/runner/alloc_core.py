@@ -62,6 +62,13 @@ class AllocCore:
         """True when the allocation has failed, or will have failed when it is done."""
         return self.record.failed or any(task.record.state.failed for task in self.tasks.values())
 
+    @property
+    def delay_ends_ns(self) -> int:
+        """When the current shutdown delay of the group is due to end; 0: there is none."""
+        if self.record.phase == AllocPhase.DELAYING:
+            return self.record.delay_until_ns
+        return self.record.restart.begins_at_ns if self.record.restart is not None and not self.ending else 0
+
     def step(self, input: i.AllocInput, now_ns: int) -> list[Effect]:
         """Handle one input. Returns the effects to execute, in order.
 
@@ -160,7 +167,7 @@ class AllocCore:
                     self._set(healthy=True, healthy_at_ns=now_ns)
                 return []
             case i.HealthDeadline():
-                if self._judging:
+                if self._judging and self.record.healthy is None:
                     self._unhealthy(
                         now_ns,
                         "Not healthy within healthy_deadline: "
@@ -239,12 +246,13 @@ class AllocCore:
         if phase != AllocPhase.RUNNING or not delay_ns or quick:
             return []
         self._set(phase=AllocPhase.DELAYING, delay_until_ns=now_ns + delay_ns)
-        return self._delay(now_ns)
+        return self._delay(now_ns, self.tasks)
 
-    def _delay(self, now_ns: int) -> list[Effect]:
-        """Start the group's shutdown delay."""
+    def _delay(self, now_ns: int, names: Iterable[str]) -> list[Effect]:
+        """Start the group's shutdown delay, after which these tasks stop."""
         delay_ns = self.spec.shutdown_delay_ns
-        for task in self.tasks.values():
+        for name in names:
+            task = self.tasks[name]
             if task.record.phase == Phase.RUNNING:
                 task.step(i.Note(event=task_events.shutdown_delay(now_ns, delay_ns)), now_ns)
         return [SetTimer(timer=Timer.GROUP_DELAY, at_ns=now_ns + delay_ns)]
@@ -257,11 +265,13 @@ class AllocCore:
             names = tuple(dict.fromkeys((*before.tasks, *names)))
             self._set(restart=msgspec.structs.replace(before, tasks=names))
             return []
-        is_delayed = bool(self.spec.shutdown_delay_ns and not input.task)
+        is_whole = not input.task or self.tasks[input.task].spec.serves_routes
+        is_delayed = is_whole and self.spec.shutdown_delay_ns > 0
         begins_at_ns = now_ns + self.spec.shutdown_delay_ns if is_delayed else 0
-        round = Round(tasks=names, reason=input.reason, begins_at_ns=begins_at_ns, is_whole=not input.task)
-        self._set(restart=round)
-        return self._delay(now_ns) if is_delayed else []
+        self._set(
+            restart=Round(tasks=names, reason=input.reason, begins_at_ns=begins_at_ns, is_whole=is_whole)
+        )
+        return self._delay(now_ns, names) if is_delayed else []
 
     def _begin_kill(self, event: TaskEvent | None, *, why: str, no_delay: bool = False) -> None:
         self._set(phase=AllocPhase.KILLING, kill_event=event, kill_why=why, kill_no_delay=no_delay)
@@ -369,19 +379,21 @@ class AllocCore:
 
     @property
     def _judging(self) -> bool:
+        """Until it is healthy, also after its deadline: it may only be slow."""
         return (
             self.spec.health is not None
-            and self.record.healthy is None
+            and not self.record.healthy
             and self.record.phase == AllocPhase.RUNNING
         )
 
     def _judge_health(self, now_ns: int, effects: list[Effect]) -> None:
         """Set or cancel the HEALTHY timer. An allocation that fails before it was healthy is unhealthy."""
         health = self.spec.health
-        if health is None or self.record.healthy is not None:
+        if health is None or self.record.healthy:
             return
         if self.ending and self.failed:
-            self._unhealthy(now_ns, "The allocation has failed before it was healthy")
+            if self.record.healthy is None:
+                self._unhealthy(now_ns, "The allocation has failed before it was healthy")
             return
         if (health.must_complete or health.may_complete) and has_completed(self.record, self.tasks.values()):
             self._set(healthy=True, healthy_at_ns=now_ns)

@@ -147,6 +147,9 @@ class AllocRunner:
         self.post(i.Stop(reason=reason, no_delay=no_delay, force=force))
 
     def _timer(self, task: str, timer: Timer) -> None:
+        if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
+            self._scope.spawn(self._services.drain_requests(self.placed), "request draining")
+            return
         inputs: dict[Timer, i.AllocInput] = {
             Timer.RESTART: i.ForTask(task=task, input=i.RestartDue()),
             Timer.SHUTDOWN_DELAY: i.ForTask(task=task, input=i.ShutdownDelayOver()),

@@ -1,8 +1,8 @@
 """Decides when an allocation is healthy, from the states of its tasks. Pure.
 
 Theory: an allocation is healthy when every main task and sidecar runs and every other task has ended successfully
-(poststart tasks may still run), all for min_healthy_time without interruption. Health is decided once and does not
-change after that.
+(poststart tasks may still run), all for min_healthy_time without interruption. That verdict is final. An allocation
+that has missed its deadline is unhealthy, but can still become healthy.
 """
 
 from __future__ import annotations

@@ -91,7 +91,7 @@ class Round(Wire, frozen=True, kw_only=True):
     reason: str
     #: when the group's shutdown delay ends; 0: it is over.
     begins_at_ns: int = 0
-    #: the whole allocation restarts, so that its group's services are gone meanwhile.
+    #: the whole allocation restarts, or a task that serves its routes, so its group's services are gone meanwhile.
     is_whole: bool = False
 
 

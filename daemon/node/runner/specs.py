@@ -17,6 +17,7 @@ from daemon.model.enums import JobType
 from daemon.model.health import health_rules
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job, Task, TaskGroup
 from daemon.model.policies import RestartPolicy
+from daemon.model.route import ROUTE_DELAY_NS
 
 
 class Role(StrEnum):
@@ -52,6 +53,10 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     shutdown_delay_ns: int = 0
     #: how long its `pre_stop` command may run; 0: it has none.
     pre_stop_ns: int = 0
+    #: its own routes have the default delay. The group's delay replaces that, since requests may need the other tasks.
+    leaves_with_group: bool = False
+    #: its restart takes the allocation off its routes first.
+    serves_routes: bool = False
 
 
 class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +79,8 @@ class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
     tasks: tuple[TaskSpec, ...]
     deployment_id: str = ""
     shutdown_delay_ns: int = 0
+    #: the shutdown delay lasts until the open requests of its routes have ended.
+    drains_requests: bool = False
     #: 0: no limit; otherwise counted from the moment when the node received the allocation.
     max_run_ns: int = 0
     #: None: health is not judged.
@@ -100,6 +107,14 @@ def runs_for_ever(job_type: JobType, role: Role) -> bool:
     return role == Role.MAIN and job_type in (JobType.SERVICE, JobType.SYSTEM)
 
 
+def _drains_requests(owner: TaskGroup | Task) -> bool:
+    return owner.shutdown_delay_ns == ROUTE_DELAY_NS and _has_routes(owner)
+
+
+def _has_routes(owner: TaskGroup | Task) -> bool:
+    return any(service.routes for service in owner.services)
+
+
 def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: int | None) -> TaskSpec:
     """The spec of one task. The node's limit applies to its kill timeout."""
     role = role_of(task)
@@ -108,6 +123,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         max_kill_timeout_ns = (
             max(task.kill_timeout_ns, task.pre_stop_ns) if is_full else KILL_TIMEOUT_MAX_S * NS_PER_S
         )
+    leaves_with_group = _drains_requests(task)
     return TaskSpec(
         name=task.name,
         role=role,
@@ -118,7 +134,9 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,
-        shutdown_delay_ns=task.shutdown_delay_ns,
+        shutdown_delay_ns=0 if leaves_with_group else task.shutdown_delay_ns,
+        leaves_with_group=leaves_with_group,
+        serves_routes=leaves_with_group or (role == Role.MAIN and _has_routes(group)),
         pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
     )
 
@@ -137,13 +155,15 @@ def alloc_spec(
             must_complete=group.once,
             may_complete=group.may_complete,
         )
+    drains_requests = _drains_requests(group) or any(map(_drains_requests, group.tasks))
     return AllocSpec(
         alloc_id=alloc.id,
         tasks=tuple(
             task_spec(job, group, task, max_kill_timeout_ns=max_kill_timeout_ns) for task in group.tasks
         ),
         deployment_id=alloc.deployment_id,
-        shutdown_delay_ns=group.shutdown_delay_ns,
+        shutdown_delay_ns=max(group.shutdown_delay_ns, ROUTE_DELAY_NS if drains_requests else 0),
+        drains_requests=drains_requests,
         max_run_ns=group.max_run_duration_ns,
         health=health,
     )

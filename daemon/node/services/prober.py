@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 
+from daemon.node.services import connections
 from daemon.node.services.probes import Probe, Result
 
 #: called in the agent's loop with the id of a check and its result.
@@ -104,6 +105,10 @@ class Prober:
             await asyncio.sleep(probe.start_interval_s if starting_s > 0 else probe.interval_s)
 
     # in the agent's loop
+
+    async def has_connections(self, listeners: Collection[connections.Listener]) -> bool:
+        """Whether a client is connected to any of these ports."""
+        return await connections.has_connections(listeners)
 
     def close(self) -> None:
         """End all checks. Idempotent."""

@@ -25,7 +25,7 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.model.rebalance import EVEN, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
 from daemon.scheduler.rank.spread import SpreadBlock
 from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
-from daemon.scheduler.rebalance.movable import SYSTEM, absent_nodes, live_by_group, movable
+from daemon.scheduler.rebalance.movable import SYSTEM, live_by_group, movable
 from daemon.scheduler.working import Working
 from daemon.state.state import State
 
@@ -75,13 +75,13 @@ class LocalSearch:
 
     def read(self, now_ns: int) -> None:
         """Find the allocations that may move."""
-        row_of, absent = self.fleet.row_of, absent_nodes(self.state)
+        row_of = self.fleet.row_of
         for job in sorted(self.state.jobs(), key=lambda job: job.key):
             live = live_by_group(self.state, job)
             rows = {name: [row_of[each.node_id] for each in allocs] for name, allocs in live.items()}
             shared: dict[str, Tally] = {}
             for name, allocs in live.items():
-                found = movable(self.state, job, allocs, absent, now_ns, is_automatic=self.is_automatic)
+                found = movable(self.state, job, allocs, now_ns, is_automatic=self.is_automatic)
                 self.staying[found.reason] += len(allocs) - len(found.allocs)
                 if found.reason == SYSTEM:
                     np.subtract.at(self.work, rows[name], 1)
@@ -138,7 +138,10 @@ class LocalSearch:
                     break
 
     def _candidates(self, source: int, below: float) -> list[str]:
-        """First the size that brings this node or the emptiest one to the mean, because that saves moves."""
+        """First the size that brings this node or the emptiest one to the mean, because that saves moves.
+
+        Among equal sizes, a move without downtime comes first.
+        """
         here = self.on[source]
         # by name, since a second run must decide the same, although moved allocations have new ids
         groups = sorted(here.values(), key=attrgetter("name"))
@@ -152,6 +155,7 @@ class LocalSearch:
             (
                 id_ not in self.moves,
                 abs(max(each.ask[0] * cpu, each.ask[1] * memory) - wanted),
+                each.interrupts,
                 -each.hosts.counts[source],
                 each.name,
                 id_,
@@ -242,7 +246,9 @@ class LocalSearch:
         """The allowed first moves of allocations from a row to these rows: one of each size for each target."""
         found: dict[Hashable, Step] = {}
         unmoved = {group: id_ for id_, group in self.on[source].items() if id_ not in self.moves}
-        for group in sorted(unmoved, key=attrgetter("ask", "name"), reverse=True):
+        for group in sorted(
+            unmoved, key=lambda group: (group.ask, not group.interrupts, group.name), reverse=True
+        ):
             if rows := [row for row in targets if (group.ask, row) not in found]:
                 loads = self._loads(group, group.preferred(source))
                 for closed in group.forbidden(source, may_gather=False):

@@ -6,6 +6,7 @@ import msgspec
 
 from daemon.model.alloc import NODE_LOST as NODE_LOST
 from daemon.model.alloc import Allocation
+from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
 
@@ -72,6 +73,10 @@ class GroupDecision(msgspec.Struct):
     judging: bool = False
     #: `depends_on` has held placements back.
     is_gated: bool = False
+    #: the operation whose stops the disruption budget has held back.
+    budget_wait: Disruption | None = None
+    #: the version for the fresh placements. None: the newest.
+    fresh_version: Job | None = None
 
     def gate(self) -> None:
         """Place nothing, and so stop nothing for the sake of a placement."""
@@ -83,15 +88,18 @@ class GroupDecision(msgspec.Struct):
     def settled(self) -> bool:
         """True when nothing is left to do in the group."""
         busy = self.placements or self.in_place or self.later or self.migrated or self.delayed
-        return not (busy or self.waiting or self.held or self.judging)
+        return not (busy or self.waiting or self.held or self.judging or self.budget_wait)
 
     def split_by_version(self) -> list[tuple[Job, GroupDecision]]:
-        """Move the replacements that run older versions into one new decision for each version."""
+        """Move the placements that run older versions into one new decision for each version."""
         older: dict[int, tuple[Job, GroupDecision]] = {}
         for request in self.replacements:
             if (job := request.version) is not None:
                 older.setdefault(job.version, (job, GroupDecision(self.name)))[1].replacements.append(request)
         self.replacements = [request for request in self.replacements if request.version is None]
+        if (job := self.fresh_version) is not None:
+            older.setdefault(job.version, (job, GroupDecision(self.name)))[1].fresh = self.fresh
+            self.fresh = []
         return list(older.values())
 
     @property
@@ -109,6 +117,7 @@ MIGRATING = "it is being moved to another node"
 REBALANCED = "a rebalance has moved it to another node"
 RESCHEDULED = "it failed and is replaced by its reschedule policy"
 UPDATED = "it is replaced because of an update of the job"
+REPAIRED = "it is failing, and must work before the surplus allocations can stop"
 TAKEN_OVER = "a promoted canary has replaced it"
 NOT_PROMOTED = "it is a canary of a deployment that has ended without promotion"
 CANARY_MOVED = "it is a canary on a draining node; a new canary replaces it"

@@ -44,6 +44,8 @@ class DeploymentLimits(msgspec.Struct):
     first_canaries: int = 0
     #: the failed deployment that is retried.
     retried_id: str = ""
+    #: the group's count was changed after the deployment began.
+    is_scaled: bool = False
 
     @property
     def canarying(self) -> bool:
@@ -154,6 +156,15 @@ class Deployments:
             sick and alloc.client_status == ClientStatus.RUNNING
         )
 
+    def healthy_too_late(self, name: str, allocs: Iterable[Allocation]) -> list[Allocation]:
+        """The allocations of a group that has become healthy after its deployment failed. The retry adopts them."""
+        if self.latest is None or self.latest.id != self.retried_id:
+            return []
+        group = self.latest.task_groups.get(name)
+        if group is None or group.healthy_allocs >= group.desired_total:
+            return []
+        return [alloc for alloc in allocs if alloc.deployment_id == self.retried_id and alloc.is_healthy]
+
     def _change(self, deployment: Deployment, status: DeploymentStatus, why: str) -> None:
         if deployment.active:
             self.changes.append(
@@ -173,6 +184,7 @@ class Deployments:
             current.id,
             current.task_groups.get(group.name),
             retried_id=self.retried_id,
+            is_scaled=group.name in current.scaled_groups,
             paused=current.status == DeploymentStatus.PAUSED,
             failed=current.status == DeploymentStatus.FAILED,
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
@@ -13,6 +14,7 @@ from daemon.scheduler.reconcile.classify import Sets, node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.failures import Failures
+from daemon.scheduler.reconcile.pacing import Pacing
 
 
 @dataclass
@@ -72,3 +74,7 @@ class GroupFacts:
     deployment: DeploymentLimits
     sets: Sets
     decision: GroupDecision
+
+    @cached_property
+    def pacing(self) -> Pacing:
+        return Pacing(self.job.input, self.group, self.decision)

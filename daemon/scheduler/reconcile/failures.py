@@ -27,6 +27,8 @@ class Ended:
     now: list[Allocation] = field(default_factory=list)
     #: failed under an older spec; they start again under the newest.
     renew: list[Allocation] = field(default_factory=list)
+    #: failing or failed, while surplus instances wait for them.
+    repair: list[Allocation] = field(default_factory=list)
     later: list[tuple[int, Allocation]] = field(default_factory=list)
     #: failed in an active deployment, with the time at which their policy would replace them. If the deployment ends
     #: with this pass, nothing else asks for their replacement.

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
+from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.scheduler.reconcile import canaries, overlap
@@ -23,10 +24,9 @@ from daemon.scheduler.reconcile.decision import (
     ASKED,
     MIGRATING,
     NODE_LOST,
-    NOT_NEEDED,
     REBALANCED,
+    REPAIRED,
     RESCHEDULED,
-    TAKEN_OVER,
     UPDATED,
     GroupDecision,
     Replace,
@@ -37,7 +37,8 @@ from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
-from daemon.scheduler.reconcile.surplus import take_surplus, taken_over
+from daemon.scheduler.reconcile.surplus import stop_surplus
+from daemon.state.job_versions import newest_stable
 
 
 class GroupPass(GroupFacts):
@@ -50,7 +51,7 @@ class GroupPass(GroupFacts):
 
     def run(self) -> GroupDecision:
         """What must change in the group."""
-        if self.allocs:
+        if self.allocs or self.deployment.is_scaled:
             self._compared()
         else:
             self._first()
@@ -96,7 +97,7 @@ class GroupPass(GroupFacts):
         ended = self.ended = job.failures.split(group, deployment, sets.untainted, renewing=renewing)
         held, sets.untainted = canaries.set_aside(ended.kept, deployment)
         again, ended.now = canaries.set_aside(ended.now, deployment)
-        self._stop_surplus()
+        stop_surplus(self, ended)
         if not (renewing or held) and self._may_renew():
             # canaries would have come first because of running allocations, but these were surplus.
             sets.untainted = job.failures.renew_late(ended, sets.untainted)
@@ -107,6 +108,8 @@ class GroupPass(GroupFacts):
         decision.replacements.extend(_rescheduled(alloc, alloc.index, canary=True) for alloc in again)
         self._migrations()
         added = self._fill(hold=away.hold)
+        if not (added or destructive or decision.in_place):
+            decision.in_place = job.deployments.healthy_too_late(group.name, sets.untainted)
         total = added + len(decision.in_place) + len(destructive)
         self._roll(destructive)
         self._rebalance()
@@ -177,18 +180,6 @@ class GroupPass(GroupFacts):
         base = None if version is None else self.job.versions.get(version)
         return base if base is not None and is_destructive(base, self.job.job, self.group.name) else None
 
-    def _stop_surplus(self) -> None:
-        sets, ended, decision, count = self.sets, self.ended, self.decision, self.group.count
-        newest = self.job.job.job_modify_index
-        gone = taken_over(sets.untainted, self.deployment, newest)
-        gone += taken_over(sets.migrate, self.deployment, newest)
-        decision.stops.extend(Stop(alloc, TAKEN_OVER) for alloc in gone)
-        pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
-        unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
-        surplus = sum(len(pool) for pool in pools) - unknown - count
-        taken = take_surplus(pools, surplus, count)
-        decision.stops.extend(Stop(alloc, NOT_NEEDED) for alloc in taken)
-
     def _compare(self) -> list[Allocation]:
         """Sort the untainted by what the newest spec means for them. Returns the destructive updates, by number."""
         job, decision = self.job, self.decision
@@ -220,6 +211,7 @@ class GroupPass(GroupFacts):
 
     def _migrations(self) -> None:
         decision = self.decision
+        drained = []
         for alloc in sorted(self.sets.migrate, key=lambda alloc: alloc.index):
             node = self.job.nodes.get(alloc.node_id)
             decision.migrated += 1
@@ -229,22 +221,37 @@ class GroupPass(GroupFacts):
                 decision.replacements.append(
                     Replace(alloc.index, alloc, tied=True, reschedule=True, description=ASKED)
                 )
-            elif node is not None and (node.draining or node.ready):
-                # not urgent: it stops when there is room for its replacement
-                decision.replacements.append(Replace(alloc.index, alloc, tied=True, description=MIGRATING))
-            else:
+            elif node is None or not (node.draining or node.ready):
                 decision.stops.append(Stop(alloc, MIGRATING))
                 decision.replacements.append(Replace(alloc.index, alloc, tied=False))
+            elif alloc.desired_transition.by_user:
+                decision.replacements.append(_migrated(alloc))
+            else:
+                drained.append(alloc)
+        moving = self.pacing.moves(drained)
+        decision.replacements.extend(map(_migrated, moving))
+        if len(moving) < len(drained):
+            self.pacing.hold(Disruption.DRAIN)
 
     def _rebalance(self) -> None:
         """Move what a rebalance has marked, unless the group has anything else to do."""
-        if self.decision.settled and self.group.name not in self.job.input.holds:
-            self.decision.replacements = [
-                Replace(alloc.index, alloc, tied=True, description=REBALANCED, to_node=node_id)
-                for alloc in self.sets.untainted
-                if (node_id := alloc.desired_transition.to_node)
-                and not (alloc.terminal or self.job.on_lost_node(alloc))
-            ]
+        if not self.decision.settled or self.group.name in self.job.input.holds:
+            return
+        marked = [
+            alloc
+            for alloc in self.sets.untainted
+            if alloc.desired_transition.to_node and not (alloc.terminal or self.job.on_lost_node(alloc))
+        ]
+        self.decision.replacements = [
+            Replace(
+                alloc.index,
+                alloc,
+                tied=True,
+                description=REBALANCED,
+                to_node=alloc.desired_transition.to_node,
+            )
+            for alloc in self.pacing.moves(marked)
+        ]
 
     def _fill(self, *, hold: bool) -> int:
         """Fill up to the count. Returns how many are missing; a deployment may hold some of them back."""
@@ -266,17 +273,40 @@ class GroupPass(GroupFacts):
                 Replace(names.claim(alloc.index), alloc, tied=True, description=UPDATED)
             )
             vacant -= 1
+        for alloc in _first(ended.repair, vacant):
+            decision.replacements.append(
+                Replace(
+                    names.claim(alloc.index),
+                    alloc,
+                    tied=True,
+                    description=REPAIRED,
+                    version=self._stable_version(),
+                )
+            )
+            vacant -= 1
         for alloc in _first(sets.lost, vacant):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
             vacant -= 1
         for alloc in _first(self._ended_earlier(), vacant):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
             vacant -= 1
-        if deployment.open:
+        decision.fresh_version = self._stable_version() if vacant else None
+        if deployment.open or decision.fresh_version is not None:
             decision.fresh.extend(names.take(vacant))
         else:
             decision.held += vacant
         return missing
+
+    def _stable_version(self) -> Job | None:
+        """The version with which a group grows that was scaled during its deployment, or after that has failed."""
+        if not self.deployment.is_scaled:
+            return None
+        stable = newest_stable(self.job.input.old_jobs)
+        if stable is None or stable.group(self.group.name) is None:
+            return None
+        if self.deployment.open and not is_destructive(stable, self.job.job, self.group.name):
+            return None
+        return stable
 
     def _ended_earlier(self) -> list[Allocation]:
         """Allocations that could not be replaced when they ended; one for each number that is still vacant.
@@ -292,7 +322,9 @@ class GroupPass(GroupFacts):
             or (alloc.awaits_replacement and not self.deployment.open)
             or (alloc.is_lost_without_replacement and not self.job.outdated(alloc))
         }
-        pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew) if found else ()
+        pools = (
+            (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew, ended.repair) if found else ()
+        )
         used = {alloc.index for pool in pools for alloc in pool}
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
@@ -306,16 +338,24 @@ class GroupPass(GroupFacts):
                 # allocations that a drain moves are also missing for a while
                 budget = max(0, budget - len(decision.replacements))
                 spare = min(budget, len(decision.fresh))
-        updates = [Replace(each.index, each, tied=True, description=UPDATED) for each in destructive[:budget]]
+        updates = [
+            Replace(each.index, each, tied=True, description=UPDATED)
+            for each in self.pacing.updates(destructive, budget)
+        ]
         budget -= spare
         decision.destructive.extend(updates[:budget])
         decision.spare = updates[budget:]
-        decision.waiting = max(0, len(destructive) - budget)
+        decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting
 
 
 def _first(allocs: list[Allocation], many: int) -> list[Allocation]:
     return sorted(allocs, key=lambda alloc: alloc.index)[: max(0, many)]
+
+
+def _migrated(alloc: Allocation) -> Replace:
+    """A move that is not urgent: the allocation stops when there is room for its replacement."""
+    return Replace(alloc.index, alloc, tied=True, description=MIGRATING)
 
 
 def _rescheduled(alloc: Allocation, index: int, *, canary: bool = False) -> Replace:

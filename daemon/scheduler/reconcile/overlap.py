@@ -10,6 +10,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
+from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import START_FIRST
 from daemon.scheduler.reconcile.decision import MIGRATING, REBALANCED, UPDATED, Replace, Stop
@@ -34,13 +35,23 @@ def resolve(at: GroupFacts, allocs: list[Allocation]) -> tuple[list[Allocation],
             hidden.add(new.id)
             continue
         hidden.add(old.id)
-        if must_stop or new.is_healthy or new.client_status == ClientStatus.COMPLETE:
+        if must_stop or _has_taken_over(at, old, new) or new.client_status == ClientStatus.COMPLETE:
             asked = old.desired_transition
             why = MIGRATING if asked.migrate else REBALANCED if asked.to_node else UPDATED
             at.decision.stops.append(Stop(old, why, next_allocation=new.id))
         else:
             waiting[new.id] = old
     return [each for each in allocs if each.id not in hidden], waiting
+
+
+def _has_taken_over(at: GroupFacts, old: Allocation, new: Allocation) -> bool:
+    """The replacement was judged healthy, and has not become unavailable since."""
+    if not new.is_healthy:
+        return False
+    if at.pacing.is_serving(old) and at.pacing.status(new) is not Availability.AVAILABLE:
+        at.pacing.hold(Disruption.DRAIN if old.is_leaving else Disruption.DEPLOYMENT)
+        return False
+    return True
 
 
 def _must_stop(at: GroupFacts, old: Allocation) -> bool:
@@ -69,9 +80,10 @@ def start_first(at: GroupFacts, waiting: dict[str, Allocation]) -> None:
     """Apply the group's `order` to what the pass has decided."""
     decision = at.decision
     # if a replacement exceeds the count, or a canary takes its name, the same goes for the allocation that waits for it
-    decision.stops += [
-        Stop(waiting[each.alloc.id], each.description) for each in decision.stops if each.alloc.id in waiting
-    ]
+    for stop in list(decision.stops):
+        old = waiting.get(stop.alloc.id)
+        if old is not None and at.pacing.may_retire(old):
+            decision.stops.append(Stop(old, stop.description))
     for requests in (decision.destructive, decision.spare, decision.replacements):
         requests[:] = [_ordered(at, each, waiting) for each in requests]
 

@@ -27,6 +27,7 @@ from daemon.scheduler.reconcile.decision import (
 from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
+from daemon.scheduler.reconcile.handover import keep_until_replaced
 
 
 @dataclass
@@ -62,9 +63,11 @@ class Reconciler:
         if self.deployments.finish({decision.name: decision.settled for decision in decisions}, replaced):
             for decision in decisions:
                 decision.later.extend(decision.unasked)
-        decisions.extend(
-            stop_all(self.input.job, name, allocs, self.nodes) for name, allocs in sorted(by_group.items())
-        )
+        for name, allocs in sorted(by_group.items()):
+            removed = stop_all(self.input.job, name, allocs, self.nodes)
+            if facts is not None:
+                keep_until_replaced(facts, removed)
+            decisions.append(removed)
         return decisions
 
 

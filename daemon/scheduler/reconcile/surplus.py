@@ -2,7 +2,8 @@
 
 Theory: first, all old allocations stop whose names promoted canaries have taken. If there are still too many, these
 stop next: failed ones that would be replaced, then those that are moving, then numbers beyond the count, duplicates of
-a number, and the highest numbers.
+a number, and the highest numbers. With the disruption budget, numbers beyond the count come before all of these, and
+surplus instances that serve stay until the remaining ones are available.
 """
 
 from __future__ import annotations
@@ -10,11 +11,77 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
+from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
+from daemon.scheduler.reconcile.decision import NOT_NEEDED, TAKEN_OVER, Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
+from daemon.scheduler.reconcile.facts import GroupFacts
+from daemon.scheduler.reconcile.failures import Ended
 
 #: finished, or unreachable: stopping these would not help.
 _KEPT = (ClientStatus.COMPLETE, ClientStatus.UNKNOWN)
+
+
+def stop_surplus(at: GroupFacts, ended: Ended) -> None:
+    """Take the surplus out of the group's sets, and stop as much of it as the group can spare now."""
+    sets = at.sets
+    count = at.group.count
+    at.pacing.forget_stopped()
+    for pool in (sets.untainted, sets.migrate):
+        for alloc in taken_over(pool, at.deployment, at.job.job.job_modify_index):
+            if at.pacing.may_retire(alloc):
+                at.decision.stops.append(Stop(alloc, TAKEN_OVER))
+    pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
+    unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
+    excess = sum(map(len, pools)) - unknown - count
+    if excess > 0 and at.pacing.paces_updates:
+        surplus = _take_beyond_count(pools, excess, count)
+        surplus += take_surplus(pools, excess - len(surplus), count)
+        _stop_unless_needed(at, surplus)
+        _repair_remaining(at, ended)
+    else:
+        at.decision.stops.extend(Stop(alloc, NOT_NEEDED) for alloc in take_surplus(pools, excess, count))
+    at.pacing.forget_stopped()
+
+
+def _take_beyond_count(pools: tuple[list[Allocation], ...], excess: int, count: int) -> list[Allocation]:
+    beyond = [[alloc for alloc in pool if alloc.index >= count] for pool in pools]
+    taken = take_surplus(beyond, excess, count)
+    for pool in pools:
+        _remove(pool, taken)
+    return taken
+
+
+def _stop_unless_needed(at: GroupFacts, surplus: list[Allocation]) -> None:
+    """One serving instance stays for each remaining one that is not available."""
+    remaining = (*at.sets.untainted, *at.sets.migrate)
+    ready = [
+        alloc
+        for alloc in remaining
+        if at.pacing.status(alloc) is Availability.AVAILABLE or alloc.client_status is ClientStatus.COMPLETE
+    ]
+    lacking = max(0, at.group.count - len(ready))
+    serving = [alloc for alloc in reversed(surplus) if at.pacing.is_serving(alloc)]
+    serving.sort(key=lambda alloc: at.pacing.status(alloc) is not Availability.AVAILABLE)
+    kept = {alloc.id for alloc in serving[:lacking]}
+    if kept:
+        at.pacing.hold(Disruption.SCALE_DOWN)
+    at.decision.stops.extend(Stop(alloc, NOT_NEEDED) for alloc in surplus if alloc.id not in kept)
+    at.pacing.forget_stopped()
+
+
+def _repair_remaining(at: GroupFacts, ended: Ended) -> None:
+    """Replace the remaining instances that are failing, unless an update will. Their replacements get no second try."""
+    candidates = [alloc for alloc in at.sets.untainted if alloc.create_index < at.job.job.modify_index]
+    if at.deployment.open:
+        candidates = [alloc for alloc in candidates if not at.job.changed(alloc)]
+    ended.repair = at.pacing.repairs(candidates)
+    if at.decision.budget_wait:
+        # their reschedule policy may allow no replacement for a long time, or none at all
+        ended.repair += [alloc for alloc in candidates if alloc.client_status is ClientStatus.FAILED]
+    _remove(at.sets.untainted, ended.repair)
+    repaired = {alloc.id for alloc in ended.repair}
+    ended.later = [(due, alloc) for due, alloc in ended.later if alloc.id not in repaired]
 
 
 def taken_over(allocs: list[Allocation], deployment: DeploymentLimits, newest_spec: int) -> list[Allocation]:

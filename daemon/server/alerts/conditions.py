@@ -15,6 +15,7 @@ from daemon.model.job import Job
 from daemon.model.launch import Launches
 from daemon.model.server import ServerHealth
 from daemon.model.wording import size
+from daemon.server.disruptions.waits import Waits
 from daemon.server.job_health import counts_of, health_of, reverted_deployment
 from daemon.server.job_kinds import is_parent
 from daemon.server.why.reasons import current_deployment
@@ -81,6 +82,19 @@ def _of_job(state: State, job: Job, health: JobHealth) -> Iterator[Alert]:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)
         yield _about(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
+
+
+def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
+    """Operations that have waited too long for the disruption budget."""
+    for wait in waits.current(state, now_ns):
+        if wait.is_overdue(now_ns):
+            yield _about(
+                wait.job.key,
+                "job/{}/waiting",
+                f"a {wait.disruption} of {{}} is waiting for available instances",
+                since_ns=state.calendar.day_ns(wait.since_ns),
+                details=(wait.describe(state, now_ns),),
+            )
 
 
 def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator[Alert]:

@@ -25,6 +25,7 @@ from daemon.server.alerts.rules import Grouping, Tracker
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.disruptions.waits import Waits
 from daemon.server.ingress.routes import RouteController
 from daemon.server.ingress.status import Status as RouteStatus
 from daemon.state.changes import Changes
@@ -54,12 +55,14 @@ class AlertController(Controller):
         pool: Callable[[], Sequence[MemberInfo]],
         examine: Examine,
         routes: RouteController,
+        waits: Waits,
     ) -> None:
         super().__init__(context)
         self._members = members
         self._pool = pool
         self._examine = examine
         self._routes = routes
+        self._waits = waits
         self._surveying = asyncio.Lock()
         self.reset()
 
@@ -151,6 +154,7 @@ class AlertController(Controller):
         yield from self._surveyed
         yield from RouteStatus(context.state, self._routes, context.clock.wall_ns()).alerts()
         yield from conditions.of_servers(members, sorted(dead - {each.name for each in members}))
+        yield from conditions.of_waits(context.state, self._waits, context.clock.now_ns())
         yield from conditions.of_state(context.state, healths, context.clock.now_ns())
 
     async def _survey(self) -> None:

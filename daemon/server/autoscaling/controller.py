@@ -13,6 +13,8 @@ from msgspec.structs import replace
 from daemon.model.enums import Trigger
 from daemon.model.errors import EncampError
 from daemon.model.job import Job, TaskGroup
+from daemon.model.node import Node
+from daemon.model.policies import MINUTE
 from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 _REPORTS_PER_S = 50
 #: jobs that are decided without a pause, and proposed together.
 _BATCH = 100
+#: an ingress node that has been lost for so long is taken to have no requests.
+_LOST_NS = 2 * MINUTE
 
 
 class Autoscaler(Controller):
@@ -85,7 +89,7 @@ class Autoscaler(Controller):
     def _traffic(self) -> Traffic:
         from daemon.server.autoscaling.rules import Traffic
 
-        nodes = [each for each in self._routes.nodes() if self._routes.is_approved(each[0])]
+        nodes = [each for each in self._routes.nodes() if self._may_have_requests(each[0])]
         rates, incomplete = (
             defaultdict[str, float](float),
             "" if nodes else "no ingress node reports requests",
@@ -97,6 +101,10 @@ class Autoscaler(Controller):
             for route, rate in report.rates.items():
                 rates[route] += rate
         return Traffic(rates, incomplete)
+
+    def _may_have_requests(self, node: Node) -> bool:
+        is_gone = node.lost and self._context.clock.now_ns() - node.status_updated_at_ns >= _LOST_NS
+        return self._routes.is_approved(node) and not is_gone
 
     def _decide(self, key: tuple[str, str], traffic: Traffic, now_s: float) -> Iterator[JobScale]:
         from daemon.server.autoscaling.rules import Scaler, facts_of

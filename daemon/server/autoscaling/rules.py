@@ -19,11 +19,13 @@ from msgspec import Struct
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import AllocLoad, ScalingTarget
 from daemon.model.service import Health
 from daemon.server.why.reasons import current_deployment
+from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
 TOLERANCE = 0.1
@@ -122,7 +124,7 @@ def facts_of(
     """`allocs`: all of the group, each with the load that its node has reported recently."""
     target = group.target
     assert target is not None
-    live = [load for alloc, load in allocs if not alloc.terminal]
+    live = [load for alloc, load in allocs if not alloc.terminal and not alloc.is_canary]
     loads = [each for each in live if each is not None]
     metrics = _usage(target, loads)
     blocked = _blocked(state, job, group) if len(live) < group.count else ""
@@ -137,7 +139,7 @@ def facts_of(
     if state.services.failing(job.key) and any(
         each.status == Health.FAILING for alloc, _ in allocs for each in state.services.of_alloc(alloc.id)
     ):
-        # a lower count stops the highest numbers, which may be the only instances that work
+        # the load may be low only because requests are failing
         incomplete = "an instance is failing its checks"
     if target.requests:
         routes = sorted({route.id for _, service, _ in group.routed for route in service.routes})
@@ -146,6 +148,7 @@ def facts_of(
             metrics.append(Metric("requests", target.requests, total, len(live) or group.count))
         incomplete = incomplete or traffic.incomplete
     metrics = [each for each in metrics if each.instances]
+    incomplete = _unfinished_deployment(state, job) or incomplete
     return Facts(metrics, incomplete or ("" if metrics else blocked), blocked, _frozen(state, job, group))
 
 
@@ -181,6 +184,15 @@ def _blocked(state: State, job: Job, group: TaskGroup) -> str:
 def _frozen(state: State, job: Job, group: TaskGroup) -> str:
     if group.scaling is not None and not group.scaling.enabled:
         return "its scaling block has enabled = false"
-    if (deployment := current_deployment(state, job)) is not None:
-        return f"deployment {deployment.id[:8]} {'is in progress' if deployment.active else 'has failed'}"
+    if reason := _unfinished_deployment(state, job):
+        stable = newest_stable(state.job_versions(*job.key))
+        if state.feature_level < BUDGET_SINCE or stable is None or stable.group(group.name) is None:
+            return reason
     return "reject_job_registration is set" if state.scheduler_config.reject_job_registration else ""
+
+
+def _unfinished_deployment(state: State, job: Job) -> str:
+    deployment = current_deployment(state, job)
+    if deployment is None:
+        return ""
+    return f"deployment {deployment.id[:8]} {'is in progress' if deployment.active else 'has failed'}"

@@ -11,10 +11,12 @@ import logging
 from collections.abc import Iterable
 
 from daemon.model.base import NS_PER_S
+from daemon.model.disruption import Disruption
 from daemon.model.enums import Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.disruptions.waits import Waits
 from daemon.server.drain.rules import JobKey, Step, step
 from daemon.state.changes import Changes
 from daemon.state.commands import AllocTransition, DrainsComplete, EvalsUpsert
@@ -34,8 +36,9 @@ class DrainController(Controller):
     failure = "processing node drains failed and will be retried"
     pause_s = 0.1
 
-    def __init__(self, context: ServerContext) -> None:
+    def __init__(self, context: ServerContext, waits: Waits) -> None:
         super().__init__(context)
+        self._waits = waits
         self._nodes: set[str] = set()
         self._concerned: set[JobKey] = set()
 
@@ -72,6 +75,8 @@ class DrainController(Controller):
         nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
         found = step(state, nodes, now)
         self._concerned = found.concerned
+        for key, group in found.waiting:
+            self._waits.note(key, group, Disruption.DRAIN, now)
         if found.marks:
             await self._mark(found)
         if evaluations := self._evaluations(found.late):

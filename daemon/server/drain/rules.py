@@ -4,9 +4,7 @@ Theory: level-triggered. `step` gets the draining nodes, their allocations, the 
 and the time. It says which allocations to mark, and remembers nothing between two steps. The scheduler replaces a
 marked allocation, with the stop and the placement in one plan.
 
-- A service group moves as many at a time as its migrate block allows, counted over the whole job: the number of
-  healthy, unmarked allocations must not fall below count - max_parallel. An allocation whose health is not known yet
-  does not count, so replacements that are not up yet delay the rest.
+- A service group moves as many at a time as its migrate block and the disruption budget allow, counted over all nodes.
 - Batch work may finish until the deadline; then it is stopped for good.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
@@ -22,12 +20,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from daemon.health.availability import Purpose, group_availability
+from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.health import is_judged, migrate_rules
+from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
+from daemon.model.policies import START_FIRST
 from daemon.state.commands import NodeDrain
 from daemon.state.state import State
 
@@ -58,6 +59,8 @@ class Step:
     late: dict[JobKey, None] = field(default_factory=dict)
     #: jobs with live allocations on draining nodes: their changes matter.
     concerned: set[JobKey] = field(default_factory=set)
+    #: (job, group) whose allocations the disruption budget keeps from moving.
+    waiting: list[tuple[JobKey, str]] = field(default_factory=list)
     #: the next forced deadline, in ns of the cluster's time; 0: none.
     next_ns: int = 0
 
@@ -94,9 +97,8 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
         job = state.job(*key)
         group = job.group(name) if job is not None else None
         if job is not None and group is not None:
-            ours = (alloc for alloc in state.allocs_by_job(*key) if alloc.task_group == name)
-            for alloc in to_move(job, group, ours, drainable, result.marks):
-                result.mark(alloc, MOVE)
+            budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+            _pace(budget, job, group, drainable, result)
     return result
 
 
@@ -176,7 +178,7 @@ def _wait(
         kind = _kind(state, alloc)
         if kind == JobType.SERVICE:
             result.concerned.add(key)
-            if not alloc.terminal and not alloc.desired_transition.migrate:
+            if not alloc.terminal:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
 
 
@@ -192,25 +194,20 @@ def _data_is_awaited(state: State, alloc: Allocation) -> bool:
     return group is not None and group.ephemeral_disk.migrate
 
 
-def to_move(
-    job: Job,
-    group: TaskGroup,
-    allocs: Iterable[Allocation],
-    drainable: list[Allocation],
-    forced: Iterable[str] = (),
-) -> list[Allocation]:
-    """Which of `drainable` to mark now. `allocs`: all of the group; `forced`: ids that are marked anyway."""
-    gone = set(forced)
-    live = {alloc.id: alloc for alloc in allocs if not alloc.terminal}
-    healthy = sum(
-        not alloc.is_leaving
-        and alloc.overlaps not in live
-        and alloc.id not in gone
-        and is_judged(job, group, alloc)
-        for alloc in live.values()
-    )
-    budget = healthy - (group.count - migrate_rules(group).max_parallel)
-    return drainable[: max(0, budget)]
+def _pace(budget: Budget, job: Job, group: TaskGroup, drainable: list[Allocation], result: Step) -> None:
+    """Mark the group's next allocations. The scheduler asks the budget again when it has found room for one."""
+    rules = migrate_rules(group)
+    marked = [alloc for alloc in drainable if alloc.desired_transition.migrate]
+    unmarked = [alloc for alloc in drainable if not alloc.desired_transition.migrate]
+    if rules.order == START_FIRST:
+        # such a move leaves no gap
+        chosen = budget.ordered(unmarked)[: max(0, rules.max_parallel - len(marked))]
+    else:
+        chosen = budget.take([*marked, *unmarked], rules.max_parallel, awaits_starts=True)
+        if not chosen and rules.max_parallel:
+            result.waiting.append((job.key, group.name))
+    for alloc in chosen:
+        _mark_once(alloc, MOVE, result)
 
 
 def _mark_once(alloc: Allocation, transition: DesiredTransition, result: Step) -> None:

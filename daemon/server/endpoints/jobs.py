@@ -18,9 +18,11 @@ from daemon.jobspec.updates import deferred_changes
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
+from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
+from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.rollout import for_region
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
@@ -29,6 +31,7 @@ from daemon.server.auth.authorize import require_volumes
 from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext
 from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
+from daemon.server.disruptions.outages import update_outages
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.ingress.status import Status, route_warnings
@@ -97,6 +100,7 @@ class JobEndpoints:
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
+                replaces=self._replaced(request),
             )
         )
         registered = changes.result_as(JobRegistered)
@@ -185,10 +189,15 @@ class JobEndpoints:
             job = _with_resources(job, before) if request.preserve_resources else job
             job = _with_counts(job, before) if request.preserve_counts else job
         job = with_current_counts(job, before, set(request.uncounted))
-        self._check(job, before, call)
+        self._check(job, before, call, self._replaced(request))
         return job
 
-    def _check(self, job: Job, before: Job | None, call: Call) -> None:
+    def _replaced(self, request: api.JobRequest) -> tuple[str, ...]:
+        """The jobs whose routes it may claim."""
+        is_supported = self._context.state.feature_level >= BUDGET_SINCE and request.job.multiregion is None
+        return request.replaces if is_supported else ()
+
+    def _check(self, job: Job, before: Job | None, call: Call, replaces: tuple[str, ...]) -> None:
         """Nothing may change the job after this. Raises: InvalidInput."""
         found = validate_job(job, sound=self._sound)
         problems = [_words(problem) for problem in found if not problem.is_warning]
@@ -207,7 +216,7 @@ class JobEndpoints:
         limits = check_places(
             self._context.state, before if before and is_stored else job, call.rights, is_stored=is_stored
         )
-        problems += limits or self._context.state.routes.conflicts(job.claims)
+        problems += limits or self._context.state.routes.conflicts(job.claims, replaces)
         if job.has_dependencies and not problems:
             circle = cycle(job, lambda job_id: self._context.state.job(job.namespace, job_id))
             problems += [f"depends_on: {cycle_text(job, circle)}"] if circle else []
@@ -266,7 +275,7 @@ class JobEndpoints:
             annotations=annotations,
             failed_tg_allocs=failed,
             explanations=explanations,
-            warnings=self._warnings(job),
+            warnings=(*self._warnings(job), *update_outages(state, job)),
             node_pool=job.node_pool,
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
@@ -391,7 +400,19 @@ class JobEndpoints:
         if call.target.claims and self._context.is_leader():
             routes = Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
             answer = with_routes(answer, routes.of_job(call.target))
+        with suppress(NotLeader):
+            answer = self._with_waits_and_notes(answer, call.target)
         return await with_proxies(answer, self._context.state, call.target, self._to_node)
+
+    def _with_waits_and_notes(self, answer: api.JobWhyResponse, job: Job) -> api.JobWhyResponse:
+        leader = self._leader()
+        now_ns = self._context.clock.now_ns()
+        waits = (wait.describe(self._context.state, now_ns) for wait in leader.waits.of_job(job, now_ns))
+        notes = (
+            f'The spread of group "{group}" is not met. {REPAIR_ADVICE}'
+            for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet)
+        )
+        return replace(answer, waits=tuple(waits), notes=tuple(notes))
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

@@ -6,6 +6,7 @@ Not here: registrations and heartbeats (heartbeat.py).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 import msgspec
 
@@ -22,6 +23,7 @@ from daemon.model.service import ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.disruptions.outages import drain_outages
 from daemon.server.drain.rules import marked_but_not_moved
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
@@ -120,6 +122,7 @@ class NodeEndpoints:
         node: Node = call.target
         spec = request.drain_spec
         drain = None
+        warnings: tuple[str, ...] = ()
         evaluations: tuple[Evaluation, ...] = ()
         if spec is not None:
             if request.mark_eligible:
@@ -133,6 +136,10 @@ class NodeEndpoints:
             )
             if spec.move_volumes:
                 self._check_moves(node, spec, call)
+            may_see = partial(call.rights.has, "read-job")
+            warnings = tuple(
+                drain_outages(self._context.state, node.id, may_see, is_forced=spec.deadline_ns < 0)
+            )
         elif request.mark_eligible:
             evaluations = evals.for_system_jobs(self._context, node)
         staying = marked_but_not_moved(self._context.state, node) if drain is None else ()
@@ -151,6 +158,7 @@ class NodeEndpoints:
             )
         )
         return api.NodeDrainResponse(
+            warnings=warnings,
             index=changes.index,
             node_modify_index=changes.index,
             eval_id=evaluations[0].id if evaluations else "",
@@ -321,6 +329,7 @@ def _owned(
             datacenter=node.datacenter,
             job_id=alloc.job_id,
             alloc_id=alloc.id,
+            pass_time_ns=0,
             create_index=0,
             modify_index=0,
         )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -9,8 +11,11 @@ from daemon.model.errors import InvalidInput
 from daemon.model.rebalance import MOVES_MAX, check_goals
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking
+from daemon.server.queries import blocking, listed
 from daemon.state.commands import RebalanceAutoSet, RebalanceCancel, RebalanceStart
+
+#: the longest time that one request looks for unmet spreads.
+_SURVEY_S = 2.0
 
 
 class RebalanceEndpoints(Endpoints):
@@ -24,6 +29,25 @@ class RebalanceEndpoints(Endpoints):
         index = self._context.state.index
         return api.RebalancePlanResponse(
             index=index, plan=await self._leader().rebalance.plan(request.goals, request.max_moves)
+        )
+
+    @handles(api.REBALANCE_UNMET_SPREADS)
+    async def unmet_spreads(self, request: api.Query, call: Call) -> api.UnmetSpreadsResponse:
+        """For `cluster status`."""
+        state = self._context.state
+        is_listed = listed(request, call)
+        jobs = [job for job in state.jobs() if job.has_spreads and is_listed(job.namespace)]
+        until_s = self._context.clock.mono_s() + _SURVEY_S
+        groups = []
+        while jobs and self._context.clock.mono_s() < until_s:
+            job = jobs.pop()
+            leader = self._leader()
+            name = job.id if job.namespace == "default" else f"{job.namespace}/{job.id}"
+            for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet):
+                groups.append(f"{name}.{group}")
+            await asyncio.sleep(0)
+        return api.UnmetSpreadsResponse(
+            index=state.index, groups=tuple(sorted(groups)), is_partial=bool(jobs)
         )
 
     @handles(api.REBALANCE_START)

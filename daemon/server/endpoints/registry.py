@@ -42,6 +42,7 @@ from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
+from daemon.server.endpoints.restarts import RestartEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
@@ -127,6 +128,7 @@ def endpoints(parts: Parts) -> list[object]:
         PolicyEndpoints(context),
         QuotaEndpoints(context),
         RebalanceEndpoints(context, leader),
+        RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
         ScalingEndpoints(context, leader),
         ScalingPolicyEndpoints(context, leader),

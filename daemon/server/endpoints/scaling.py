@@ -70,12 +70,17 @@ class ScalingEndpoints(Endpoints):
             )
         )
         result = changes.result_as(JobRegistered)
-        warning = (
-            f"the deployment of version {job.version} has failed, and the new count deploys its specification again; "
-            "`encamp job revert` goes back to a version that worked"
-        )
+        warnings = []
+        if result.changed and failed is not None and not failed.active:
+            effect = "the new count deploys its specification again"
+            if result.version == job.version:
+                effect = "additional instances run the last stable version"
+            warnings.append(
+                f"the deployment of version {job.version} has failed, and {effect}; "
+                "`encamp job revert` goes back to a version that worked"
+            )
         return api.JobScaleResponse(
-            warnings=(warning,) if result.changed and failed is not None and not failed.active else (),
+            warnings=tuple(warnings),
             index=changes.index,
             eval_id=result.eval_id,
             eval_create_index=changes.index if result.eval_id else 0,

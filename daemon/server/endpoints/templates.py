@@ -29,7 +29,7 @@ from daemon.api.templates import (
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.variable import SealedVariable
@@ -109,8 +109,11 @@ class TemplateEndpoints:
     async def restart_slot(self, request: RestartSlotRequest, call: Call) -> RestartSlotResponse:
         """Whether an allocation may restart now. Returns when it may, or after a while."""
         authenticate(self._context.state, request.node_id, request.secret_id)
+        alloc = self._context.state.alloc(request.alloc_id)
+        if alloc is not None and alloc.node_id != request.node_id:
+            raise PermissionDenied(f"allocation {request.alloc_id} does not run on node {request.node_id}")
         until = self._context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
-        while not (may := self._leader().restarts.take(request.alloc_id)):
+        while not (may := await self._leader().grants.for_template(request.alloc_id)):
             if self._context.clock.mono_s() >= until:
                 break
             await asyncio.sleep(_POLL_S)

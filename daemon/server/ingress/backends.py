@@ -2,13 +2,19 @@
 
 Theory: an allocation serves the routes of its own job version, so a service or a port can be renamed in a deployment.
 Its node reports only its health. The address comes from the scheduler, so a route cannot reach somebody else's port.
+
+Traffic follows the instances. An edited route is retained while allocations of its version exist, and until a new route
+has an instance, the old ones serve it. `daemon/model/route_changes.py` says which routes belong together.
 """
 
 from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.alloc import Allocation
@@ -17,6 +23,7 @@ from daemon.model.ingress import Transport, Upstream
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
+from daemon.model.route_changes import RouteChanges, with_former_protection
 from daemon.state.state import State
 
 
@@ -26,6 +33,25 @@ class Backend(NamedTuple):
     claim: Claim
     transport: Transport
     upstreams: tuple[Upstream, ...]
+    #: only an older version of the job has this route, so any other job may take it.
+    is_retained: bool = False
+
+    @property
+    def is_served(self) -> bool:
+        """Whether it has an instance that is no canary."""
+        return not all(upstream.is_canary for upstream in self.upstreams)
+
+    def with_route(self, route: Route) -> Backend:
+        return self._replace(claim=self.claim._replace(route=route))
+
+    def served_by(self, other: Backend) -> Backend:
+        """This claim with the instances of another, and its own canaries."""
+        canaries = self.upstreams if self.transport == other.transport else ()
+        upstreams = {
+            *(each for each in canaries if each.is_canary),
+            *(each for each in other.upstreams if not each.is_canary),
+        }
+        return self._replace(transport=other.transport, upstreams=tuple(sorted(upstreams)))
 
     @property
     def pool(self) -> str:
@@ -41,29 +67,146 @@ def address_of(node: Node | None) -> str:
 
 
 def backends_of(state: State, job: Job) -> list[Backend]:
-    found: defaultdict[str, defaultdict[Transport, list[Upstream]]] = defaultdict(lambda: defaultdict(list))
-    for alloc in state.allocs_by_job(*job.key, brief=True):
-        offered = state.services.offered(alloc.id)
-        version = state.job_version(*job.key, alloc.job_version) if offered and not alloc.terminal else None
-        group = version.group(alloc.task_group) if version is not None else None
-        if group is None:
+    instances = _Instances(state, job)
+    backends = {claim.route.id: instances.backend(job, claim) for claim in job.claims}
+    for number, groups in sorted(instances.groups.items(), reverse=True):
+        version = state.job_version(*job.key, number)
+        if version is None or version.claims == job.claims:
             continue
+        changes = RouteChanges(version, job)
+        former = {
+            route_id: instances.backend(version, claim)
+            for route_id, claim in changes.old.items()
+            if claim.group in groups and changes.remains_of(claim)
+        }
+        for backend in former.values():
+            _retain(backends, changes, backend)
+        for claim in changes.new.values():
+            _serve_meanwhile(backends, changes, claim, former)
+    return list(backends.values())
+
+
+class _Instances:
+    """The healthy instances of a job's routes, of all versions."""
+
+    def __init__(self, state: State, job: Job) -> None:
+        #: job version -> its groups that have allocations besides canaries.
+        self.groups: defaultdict[int, set[str]] = defaultdict(set)
+        #: by route, and then by transport and `strip_path`, which are the same for all instances of a backend.
+        self._upstreams: defaultdict[str, dict[tuple[Transport, bool], list[Upstream]]] = defaultdict(dict)
+        for alloc in state.allocs_by_job(*job.key, brief=True):
+            if alloc.terminal:
+                continue
+            if not alloc.is_canary:
+                self.groups[alloc.job_version].add(alloc.task_group)
+            self._add(state, job, alloc)
+
+    def _add(self, state: State, job: Job, alloc: Allocation) -> None:
+        offered = state.services.offered(alloc.id)
+        version = state.job_version(*job.key, alloc.job_version) if offered else None
+        if version is None or (group := version.group(alloc.task_group)) is None:
+            return
         for task, service, label in group.routed:
             suffix = f"-{service.name}-{service.port_label}"
             own = (each for each in offered if each.task == task and each.id.endswith(suffix))
             if any(each.is_usable for each in own) and (upstream := _upstream(state, alloc, group, label)):
                 for route in service.routes:
-                    found[route.id][_transport(job, group, route)].append(upstream)
-    backends = []
-    for claim in job.claims:
-        kinds, latest = found[claim.route.id], _transport(job, job.group(claim.group), claim.route)
-        # in a deployment that changes the transport, the old one is used until the new one has an instance
-        usable = (
-            kind for kind in (latest, *kinds) if not all(each.is_canary for each in kinds.get(kind, ()))
-        )
-        transport = next(usable, latest)
-        backends.append(Backend(claim, transport, tuple(sorted(kinds[transport]))))
-    return backends
+                    kind = (_transport(job, group, route), route.strip_path)
+                    self._upstreams[route.id].setdefault(kind, []).append(upstream)
+
+    def backend(self, version: Job, claim: Claim) -> Backend:
+        """In a deployment that changes the kind, the old one is used until the new one has an instance."""
+        route = claim.route
+        kinds = self._upstreams[route.id]
+        declared = (_transport(version, version.group(claim.group), route), route.strip_path)
+        choices = []
+        for transport, strip_path in (declared, *kinds):
+            upstreams = tuple(sorted(kinds.get((transport, strip_path), ())))
+            choices.append(
+                Backend(claim, transport, upstreams).with_route(replace(route, strip_path=strip_path))
+            )
+        return next((backend for backend in choices if backend.is_served), choices[0])
+
+
+def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:
+    """Keep a route of an older version. It also comes before a redirect that has taken its place."""
+    route_id = old.claim.route.id
+    if route_id in changes.new:
+        if (current := backends.get(route_id)) is not None:
+            backends[route_id] = current.with_route(
+                with_former_protection(current.claim.route, old.claim.route)
+            )
+        return
+    claim = changes.old[route_id]
+    successor = changes.successor(claim)
+    if not old.is_served and successor is not None and successor.route.id in backends:
+        old = old.served_by(backends[successor.route.id])
+    for route in changes.remains_of(claim):
+        retained = old.with_route(route)._replace(is_retained=True)
+        if route.id not in backends or backends[route.id].claim.redirect_to:
+            backends[route.id] = retained
+        for redirect in retained.claim.with_redirects()[1:]:
+            backends.setdefault(redirect.route.id, Backend(redirect, Transport(), (), is_retained=True))
+
+
+def _serve_meanwhile(
+    backends: dict[str, Backend], changes: RouteChanges, claim: Claim, former: dict[str, Backend]
+) -> None:
+    """Give a new route without instances those that had its requests before, or else those of its service."""
+    backend = backends.get(claim.route.id)
+    if backend is None or backend.is_served or claim.route.id in changes.old:
+        return
+    route = backend.claim.route
+    covering = changes.covering(route)
+    old = former.get(covering.route.id) if covering is not None else None
+    if old is None:
+        related = [other for other in former.values() if changes.is_same_service(other.claim, claim)]
+        old = min(related, key=lambda other: other.claim.route.path != route.path, default=None)
+    elif not old.claim.route.strips_prefix:
+        route = replace(route, strip_path=False)
+    elif not route.is_protected:
+        # only the old route can strip its own prefix
+        del backends[route.id]
+        return
+    if old is None or not old.is_served:
+        return
+    guard = old.claim.route
+    if covering is None:
+        # under another host name or prefix, the protected paths of the old instances would be open
+        for other in former.values():
+            moved = replace(other.claim.route, host=route.host)
+            has_own_route = moved.id in changes.new and route.path == guard.path
+            if other.claim.service == old.claim.service and not has_own_route:
+                guard = with_former_protection(guard, other.claim.route)
+    backends[route.id] = backend.with_route(with_former_protection(route, guard)).served_by(old)
+
+
+def by_route(state: State, backends: Iterable[Backend]) -> dict[str, Backend]:
+    """One backend for each route, in the order of their ids."""
+    chosen: dict[str, Backend] = {}
+    for backend in backends:
+        if backend.is_retained and state.routes.conflicts([backend.claim]):
+            continue
+        rival = chosen.get(backend.claim.route.id)
+        chosen[backend.claim.route.id] = backend if rival is None else _handed_over(state, rival, backend)
+    return dict(sorted(chosen.items()))
+
+
+def _handed_over(state: State, *rivals: Backend) -> Backend:
+    """A job that is being replaced serves its route until the deployment of its successor has succeeded."""
+
+    def job_of(backend: Backend) -> Job:
+        job = state.job(backend.claim.namespace, backend.claim.job_id)
+        assert job is not None
+        return job
+
+    old, new = sorted(rivals, key=lambda backend: job_of(backend).job_modify_index)
+    if not old.is_served or (new.is_served and job_of(new).stable):
+        return new
+    if not new.claim.route.is_protected:
+        return old
+    # only the new job may be allowed to read the variable of its `basic_auth`
+    return new.with_route(with_former_protection(new.claim.route, old.claim.route)).served_by(old)
 
 
 def _transport(job: Job, group: TaskGroup | None, route: Route) -> Transport:
@@ -78,5 +221,8 @@ def _upstream(state: State, alloc: Allocation, group: TaskGroup, label: str) -> 
     if port is None:
         return None
     address = address_of(state.node(alloc.node_id)) if port.host_ip in ("", "0.0.0.0", "::") else port.host_ip
-    is_canary = alloc.deployment_status is not None and alloc.deployment_status.canary
-    return Upstream(address, port.value, alloc.node_id, is_canary) if parse_ip_without_zone(address) else None
+    return (
+        Upstream(address, port.value, alloc.node_id, alloc.is_canary)
+        if parse_ip_without_zone(address)
+        else None
+    )

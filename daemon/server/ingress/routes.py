@@ -30,7 +30,7 @@ from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.server.ingress.backends import Backend, backends_of
+from daemon.server.ingress.backends import Backend, backends_of, by_route
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 from plugins.loops import keep_running
@@ -56,6 +56,11 @@ class Served(NamedTuple):
 
 def _version(value: Any) -> str:
     return hashlib.sha256(encode(value)).hexdigest()[:32]
+
+
+def _configured(backends: dict[str, Backend]) -> list[tuple[Claim, Transport]]:
+    """The part whose change needs a new configuration."""
+    return [(backend.claim, backend.transport) for backend in backends.values()]
 
 
 class RouteController(Controller):
@@ -138,17 +143,14 @@ class RouteController(Controller):
             return
         state = self._context.state
         for key in self._stale_jobs:
-            job, before = state.job(*key), self._of_jobs.pop(key, [])
-            if after := backends_of(state, job) if job is not None and not job.stop else []:
-                self._of_jobs[key] = after
-            self._is_stale |= [each.pool for each in before] != [each.pool for each in after]
-            self._is_stale |= [each.claim for each in before] != [each.claim for each in after]
+            job = state.job(*key)
+            self._of_jobs.pop(key, None)
+            if job is not None and not job.stop and (backends := backends_of(state, job)):
+                self._of_jobs[key] = backends
         self._stale_jobs.clear()
-        self.backends = dict(
-            sorted(
-                {each.claim.route.id: each for each in chain(*self._of_jobs.values(), self._of_ui())}.items()
-            )
-        )
+        before = _configured(self.backends)
+        self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
+        self._is_stale |= _configured(self.backends) != before
         if self._is_stale:
             self.config, self._is_stale = self._config(), False
             self.config_version = _version(self.config)

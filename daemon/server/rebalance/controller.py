@@ -6,8 +6,10 @@ import asyncio
 import logging
 from collections.abc import Collection
 
+from daemon.fleet.fleet import Fleet
 from daemon.model.enums import Trigger
 from daemon.model.errors import Unavailable
+from daemon.model.job import Job
 from daemon.model.rebalance import EVEN, REPAIR, Move, Rebalance, RebalancePlan
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
@@ -58,6 +60,14 @@ class RebalanceController(Controller):
 
         self._planning = asyncio.get_running_loop().run_in_executor(None, work)
         return await asyncio.shield(self._planning)
+
+    def unmet_spreads(self, job: Job, fleet: Fleet) -> list[str]:
+        """The groups of a job whose `spread` a rebalance would improve."""
+        if job.stop or not job.has_spreads:
+            return []
+        from daemon.scheduler.rebalance.spreads import unmet_spreads
+
+        return unmet_spreads(self._context.state, fleet, job, self._context.clock.now_ns())
 
     async def run(self) -> None:
         """A fault in an automatic plan must not end the server."""

@@ -10,18 +10,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from daemon.health.availability import Assessor, Purpose
 from daemon.model.alloc import Allocation
+from daemon.model.disruption import Availability
 from daemon.model.enums import EvalStatus, NodeStatus
 from daemon.model.health import health_rules
 from daemon.model.policies import HOUR, MINUTE
 from daemon.model.rebalance import CANCELED, FAILED, RUNNING, AutoRebalance, Move, Rebalance
 from daemon.scheduler.rebalance.movable import (
     Movable,
-    absent_nodes,
-    is_unhealthy,
     live_by_group,
     movable,
-    serving,
 )
 from daemon.state.state import State
 
@@ -49,7 +48,7 @@ def step(state: State, row: Rebalance, now_ns: int) -> Step:
     result = Step()
     for id_, since_ns in row.begun.items():
         old = state.alloc(id_)
-        outcome = CHANGED if old is None else _outcome(state, old, now_ns - since_ns, result)
+        outcome = CHANGED if old is None else _outcome(state, old, since_ns, now_ns, result)
         if outcome is None and old is not None and row.status != RUNNING:
             outcome = "" if old.next_allocation else row.status
         if outcome is not None:
@@ -65,7 +64,7 @@ def step(state: State, row: Rebalance, now_ns: int) -> Step:
     return result
 
 
-def _outcome(state: State, old: Allocation, age_ns: int, result: Step) -> str | None:
+def _outcome(state: State, old: Allocation, since_ns: int, now_ns: int, result: Step) -> str | None:
     """None: the move is in progress; "": it has succeeded; else why it has not."""
     job = state.job(old.namespace, old.job_id)
     group = job.group(old.task_group) if job is not None else None
@@ -73,16 +72,18 @@ def _outcome(state: State, old: Allocation, age_ns: int, result: Step) -> str | 
         return CHANGED
     if (node := state.node(old.desired_transition.to_node)) is not None and node.status == NodeStatus.DOWN:
         return NODE_DOWN
+    age_ns = now_ns - since_ns
+    assessor = Assessor(state, job, group, Purpose.MOVE, now_ns)
     new = _replacement(state, old)
     if new is None:
         evaluations = state.evals_by_job(*job.key)
         is_pending = any(each.status == EvalStatus.PENDING and not each.wait_until_ns for each in evaluations)
         return CHANGED if old.terminal else None if is_pending and age_ns < 5 * MINUTE else NO_ROOM
-    if is_unhealthy(new):
+    if new.is_unhealthy:
         problem = "is unhealthy"
     elif new.terminal or new.node_id != old.desired_transition.to_node:
         return CHANGED
-    elif old.client_terminal and serving(state, job, group, [new]):
+    elif old.client_terminal and assessor.of(new) is Availability.AVAILABLE:
         return ""
     elif (
         rules := health_rules(job, group, "")
@@ -108,7 +109,7 @@ def _replacement(state: State, old: Allocation) -> Allocation | None:
 
 def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
     """A move waits for earlier ones that leave its new node, because it may need their room."""
-    moves, absent = row.moves[:WINDOW], absent_nodes(state)
+    moves = row.moves[:WINDOW]
     allocs = state.allocs_by_id([each.alloc_id for each in moves])
     busy = {
         (each.namespace, each.job_id, each.task_group) for each in allocs if each and each.id in row.begun
@@ -134,7 +135,7 @@ def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
             continue
         if (key := (*job.key, alloc.task_group)) not in groups:
             live = live_by_group(state, job)[alloc.task_group]
-            groups[key] = movable(state, job, live, absent, now_ns, is_automatic=row.is_automatic)
+            groups[key] = movable(state, job, live, now_ns, is_automatic=row.is_automatic)
         found = groups[key]
         if found.at_once and any(each.id == alloc.id for each in found.allocs):
             groups[key] = found._replace(at_once=found.at_once - 1)

@@ -9,11 +9,13 @@ from msgspec.structs import replace
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.base import NS_PER_S
+from daemon.model.disruption import BUDGET_SINCE, Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step, VolumeOperation
+from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.disruptions.grants import Grants
 from daemon.server.volumes import rules
 from daemon.server.volumes.moves import Planner, require_idle
 from daemon.server.volumes.repositories import Repositories, repository_of
@@ -36,11 +38,12 @@ class VolumeController(Controller):
     pause_s = 0.05
 
     def __init__(
-        self, context: ServerContext, repositories: Repositories, fleet: Callable[[], Fleet]
+        self, context: ServerContext, repositories: Repositories, fleet: Callable[[], Fleet], grants: Grants
     ) -> None:
         super().__init__(context)
         self._repositories = repositories
         self._fleet = fleet
+        self._grants = grants
         #: operation id and step -> volume id -> bytes done and in all. Only this leader knows them.
         self.progress: dict[tuple[str, Step | None], dict[str, tuple[int, int]]] = {}
 
@@ -67,6 +70,8 @@ class VolumeController(Controller):
                 waits.append(_BUSY_S)
                 if why := rules.obstacle(state, volume):
                     await self.end_step(volume, None, why)
+                elif volume.step is Step.WAIT and not volume.copy_of:
+                    await self._stop_users(volume)
             elif due_ns := rules.backup_due_ns(volume, wall_ns):
                 waits.append(min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S) if due_ns > wall_ns else _IDLE_S)
                 if due_ns <= wall_ns:
@@ -79,11 +84,29 @@ class VolumeController(Controller):
             await self._drain(draining)
         return min(waits, default=None)
 
+    async def _stop_users(self, volume: DynamicVolume) -> None:
+        """Begin the step that stops the users, if the nodes are ready and the disruption budget allows it."""
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
+        operation = volume.operation
+        assert operation is not None
+        records = state.volumes.in_operation(operation.id)
+        if not records or any(record.step is not Step.WAIT or record.step_to_perform for record in records):
+            return
+        users = state.volumes.users(records, leaving=operation.kind == MOVE)
+        is_overdue = operation.is_scheduled and now_ns - operation.modify_time_ns >= rules.BACKUP_WAIT_NS
+        blocking = rules.blocking_groups(state, users, now_ns, is_overdue=is_overdue)
+        disruption = Disruption.MOVE if operation.kind == MOVE else Disruption.BACKUP
+        for key, group in blocking:
+            self._grants.waits.note(key, group, disruption, now_ns)
+        if not blocking and await self._grants.grant(users):
+            await self.end_step(volume, Step.WAIT, is_granted=True)
+
     async def _scheduled(self, volume: DynamicVolume) -> None:
         """A backup that cannot begin stays due, and its repository says why."""
         assert volume.backup is not None
         try:
-            await self.back_up(volume)
+            await self.back_up(volume, is_scheduled=True)
         except Conflict as error:
             row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
             if row.error != error.message:
@@ -116,7 +139,7 @@ class VolumeController(Controller):
         command = VolumeOperationBegin(time_ns=self._context.clock.now_ns(), volumes=records)
         return (await self._context.propose(command)).index
 
-    async def back_up(self, volume: DynamicVolume) -> int:
+    async def back_up(self, volume: DynamicVolume, *, is_scheduled: bool = False) -> int:
         """Begin a backup. Raises: InvalidInput, Conflict."""
         context = self._context
         require_idle(context.state, volume)
@@ -132,14 +155,17 @@ class VolumeController(Controller):
             source_node_id=volume.node_id,
             target_node_id=volume.node_id,
             repository=row.key,
+            is_scheduled=is_scheduled and context.state.feature_level >= BUDGET_SINCE,
             modify_time_ns=context.clock.now_ns(),
         )
         return await self.begin(
             (replace(volume, operation=operation, backup_tried_ns=context.clock.wall_ns()),)
         )
 
-    async def end_step(self, record: DynamicVolume, step: Step | None, error: str = "") -> int:
-        """The record has performed a step, or its operation fails."""
+    async def end_step(
+        self, record: DynamicVolume, step: Step | None, error: str = "", *, is_granted: bool = False
+    ) -> int:
+        """The record has performed a step, or its operation fails. `is_granted`: its users may stop."""
         context, operation = self._context, record.operation
         assert operation is not None
         if error:
@@ -163,11 +189,13 @@ class VolumeController(Controller):
                 )
             )
         )
+        is_voluntary = operation.kind != RESTORE and context.state.feature_level >= BUDGET_SINCE
         command = VolumeStepEnd(
             time_ns=context.clock.now_ns(),
             operation_id=operation.id,
             volume_id=record.id,
             step=step,
+            awaits_budget=step is Step.WAIT and is_voluntary and not is_granted,
             error=error,
             evaluations=tuple(context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs),
         )

@@ -1,18 +1,31 @@
-"""When backups are due, which steps they have, and which operations cannot continue. Pure."""
+"""When backups are due, which steps they have, and which operations must wait or cannot continue. Pure."""
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from daemon.health.availability import Purpose, group_availability
+from daemon.health.budget import Budget
 from daemon.jobspec.cron import next_launch_ns
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.disruption import Availability
+from daemon.model.health import migrate_rules
+from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
 from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step
+from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 #: until a failed backup, or a failed move of a drain, is tried again.
 BACKUP_RETRY_NS = 3600 * NS_PER_S
 MOVE_RETRY_NS = 300 * NS_PER_S
+#: how long a scheduled backup waits for the disruption budget.
+BACKUP_WAIT_NS = 3600 * NS_PER_S
 #: between two moves of drains, so that the scheduler has placed the jobs of the first.
 _SETTLE_NS = 2 * NS_PER_S
+_RETURNING = (Availability.STARTING, Availability.SETTLING)
 
 
 def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
@@ -53,11 +66,75 @@ def obstacle(state: State, record: DynamicVolume) -> str:
     return ""
 
 
+def blocking_groups(
+    state: State, users: Iterable[Allocation], now_ns: int, *, is_overdue: bool = False
+) -> list[tuple[JobKey, str]]:
+    """The groups that cannot spare these users now. An overdue backup only waits for its turn."""
+    by_group: defaultdict[tuple[JobKey, str], list[Allocation]] = defaultdict(list)
+    for user in users:
+        by_group[(user.namespace, user.job_id), user.task_group].append(user)
+    blocking = []
+    for (key, name), allocs in by_group.items():
+        job = state.job(*key)
+        group = job.group(name) if job is not None and not job.stop else None
+        if job is None or group is None or job.ends(group):
+            continue
+        budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+        # the instances that share a volume can only stop together
+        max_parallel = max(migrate_rules(group).max_parallel, len(allocs))
+        absent = _absent_replicas(state, job, group, budget, now_ns) - {alloc.index for alloc in allocs}
+        if is_overdue:
+            is_allowed = not absent
+        else:
+            is_allowed = len(absent) < max_parallel and len(budget.take(allocs, max_parallel)) == len(allocs)
+        if not is_allowed:
+            blocking.append((key, name))
+    return blocking
+
+
+def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, now_ns: int) -> set[int]:
+    """The indexes of the instances that a volume operation has stopped, and that are still on their way back."""
+    allocs = {alloc.id: alloc for alloc in state.allocs_by_job(*job.key, brief=True)}
+    absent = set()
+    for alloc in allocs.values():
+        if alloc.task_group != group.name or alloc.desired_description != STOPPED_FOR_VOLUME:
+            continue
+        if (successor := allocs.get(alloc.next_allocation)) is not None:
+            is_absent = (
+                not successor.is_healthy
+                and not successor.is_unhealthy
+                and budget.status(successor) in _RETURNING
+            )
+        else:
+            volumes = state.volumes.asked_for(job, group, alloc.node_id, alloc.index)
+            is_absent = any(_is_busy(volume, now_ns) for _, volume in volumes)
+        if is_absent:
+            absent.add(alloc.index)
+    return absent
+
+
+def _is_busy(volume: DynamicVolume, now_ns: int) -> bool:
+    """Whether it is offline, or was so too recently for the scheduler to have placed its users again."""
+    operation = volume.operation
+    if operation is None or not operation.jobs:
+        return False
+    return volume.is_offline or now_ns < operation.modify_time_ns + _SETTLE_NS
+
+
 def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVolume | None:
-    """The volume to move now. Only one move runs at a time, so that replicas of a database never stop together."""
+    """The volume to move now. Only one move runs at a time, so one whose users may stop comes first."""
     moves = [each.operation for each in state.volumes.all() if each.operation and each.operation.kind == MOVE]
     if any(each.steps or now_ns < each.modify_time_ns + _SETTLE_NS for each in moves):
         return None
+    volumes = list(_to_drain(state, node_ids, now_ns))
+    for volume in volumes:
+        if not blocking_groups(state, state.volumes.users([volume], leaving=True), now_ns):
+            return volume
+    # it is copied while its users run, and then says what it waits for
+    return next(iter(volumes), None)
+
+
+def _to_drain(state: State, node_ids: list[str], now_ns: int) -> Iterator[DynamicVolume]:
     for node in filter(None, map(state.node, node_ids)):
         began_ns = node.last_drain.updated_at_ns if node.last_drain else 0
         for volume in state.volumes.to_drain(node.id):
@@ -69,5 +146,4 @@ def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVo
                 and last.modify_time_ns > max(began_ns, now_ns - MOVE_RETRY_NS)
             )
             if not volume.step and not has_failed:
-                return volume
-    return None
+                yield volume

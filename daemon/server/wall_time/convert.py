@@ -22,6 +22,7 @@ from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent, Nod
 from daemon.model.rebalance import Rebalance
 from daemon.model.scaling import ScalingEvent
 from daemon.model.server import ServerHealth
+from daemon.model.service import ServiceInstance
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.model.variable import RootKey
 from daemon.model.volume import VolumeOperation
@@ -47,6 +48,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     RootKey: ("create_time_ns", "signs_from_ns"),
     ScalingEvent: ("time_ns",),
     ServerHealth: ("stable_since_ns",),
+    ServiceInstance: ("pass_time_ns",),
     TaskEvent: ("time_ns",),
     TaskState: ("last_restart_ns", "started_at_ns", "finished_at_ns"),
     VersionTag: ("tagged_time_ns",),

@@ -7,6 +7,8 @@ from the rows, and is never part of a snapshot.
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from daemon.model.enums import ClientStatus
 from daemon.state.allocs.task_packing import mentions_restart, unpack_states
 from daemon.state.job_index import JobKey
@@ -36,3 +38,7 @@ class RestartIndex:
         """Ids of the job's allocations that are restarting now."""
         known = self._until_ns.get(key)
         return [id_ for id_, until_ns in known.items() if now_ns < until_ns] if known else []
+
+    def ever(self, key: JobKey) -> Collection[str]:
+        """Ids of the job's running allocations that have a restart among their events."""
+        return self._until_ns.get(key, ())

@@ -33,6 +33,8 @@ _WINDOW_BITS = 12
 #: packed states with a restart are longer than this, and those of one task that simply runs are mostly shorter.
 _RESTART_BYTES_MIN = 56
 _RESTARTING = EventType.RESTARTING.encode()
+#: the beginning of both "Restarting" and "Restart Signaled".
+_RESTART = b"Restart"
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
 _CHILD_OOM = CHILD_OOM.encode()
 #: copied for each use, because loading the dictionary costs more.
@@ -85,7 +87,7 @@ def unpack_states(data: bytes) -> dict[str, TaskState]:
 
 def mentions_restart(data: bytes) -> bool:
     """False when no task has a restart among its events. Far cheaper than unpacking."""
-    return len(data) > _RESTART_BYTES_MIN and _RESTARTING in _inflated(data)
+    return len(data) > _RESTART_BYTES_MIN and _RESTART in _inflated(data)
 
 
 def mentions_failure(data: bytes) -> bool:

@@ -11,8 +11,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
+from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import NotFound
+from daemon.model.service import Health, ServiceInstance
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
 from daemon.state.commands.allocs import ServiceDelete
@@ -46,10 +48,32 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
             after = replace(after, followup_eval_id="")
         draft.put_alloc(before, after, update.task_states)
         if update.services is not None and not after.client_terminal:
-            draft.put_services(after.id, update.services)
+            draft.put_services(after.id, _with_pass_times(draft, after.id, update.services))
     if taken:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
+
+
+def _with_pass_times(
+    draft: Draft, alloc_id: str, reported: tuple[ServiceInstance, ...]
+) -> tuple[ServiceInstance, ...]:
+    if draft.tables.feature_level < BUDGET_SINCE:
+        return reported
+    stored = {service.id: service for service in draft.tables.services.of_alloc(alloc_id)}
+    return tuple(
+        replace(service, pass_time_ns=_pass_time_ns(stored.get(service.id), service.status, draft.time_ns))
+        for service in reported
+    )
+
+
+def _pass_time_ns(before: ServiceInstance | None, status: Health, now_ns: int) -> int:
+    was_passing = before is not None and before.status in (Health.PASSING, Health.UNCHECKED)
+    if status is Health.PASSING and not was_passing:
+        return now_ns
+    # checks are pending again when their task restarts
+    if before is None or status is Health.PENDING:
+        return 0
+    return before.pass_time_ns
 
 
 def _cancel_wait(draft: Draft, back: Allocation) -> None:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, reverted_to, words_of
+from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
@@ -24,7 +25,7 @@ from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
 from daemon.state.commands.deployments import DeploymentWait
 from daemon.state.job_versions import newest_stable, repeated, same_spec, with_current_counts
-from daemon.state.routes import Routes
+from daemon.state.routes import Routes, with_restrictions
 
 NEWER = "superseded by a newer version of the job"
 BY_HAND = "allocations were marked as unhealthy by hand"
@@ -246,14 +247,21 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
     stable = newest_stable(draft.tables.old_versions.get(key) or ())
     if stable is None:
         return f"{words}; there is no stable version to revert to", -1
-    written, stable = stable, with_current_counts(stable, job)
+    written, stable = stable, with_current_counts(stable, job, also=row.scaled_groups)
+    if draft.tables.feature_level >= BUDGET_SINCE:
+        stable = with_restrictions(stable, job)
     if same_spec(stable, job):
         return (
             f"{words}; the newest stable version ({stable.version}) has the same specification as this one",
             -1,
         )
     source = (draft.tables.sources.get(key) or {}).get(stable.version)
-    source = source.recounted(written, stable) if source and stable.has_targets else source
+    source = (
+        source.recounted(written, stable) if source and (stable.has_targets or row.scaled_groups) else source
+    )
+    if stable.claims != written.claims:
+        # whoever submits that text again would undo the restrictions
+        source = None
     add_version(draft, job, repeated(Routes(draft.tables).without_conflicts(stable), draft.time_ns), source)
     return words + reverted_to(stable.version), stable.version
 

@@ -90,6 +90,7 @@ class Draft(PlainDraft):
         self.tables.pop_job(job.key)
         self.remove(self.tables.launches, job.key)
         self.remove(self.tables.scaling, job.key)
+        self.remove(self.tables.disruptions, job.key)
         self.remove(self.tables.claims, job.key)
         self.remove(self.tables.former_nodes, job.key)
         if job.parent_id:

@@ -26,7 +26,9 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     """Create a job or a new version; an equal spec makes none. The evaluation is stored in any case."""
     stored = draft.tables.jobs.get(command.job.key)
     refused = (
-        _refusal(stored, command) or _deleted_place(draft, command.job) or _taken_routes(draft, command.job)
+        _refusal(stored, command)
+        or _deleted_place(draft, command.job)
+        or _taken_routes(draft, command.job, command.replaces)
     )
     if refused is not None:
         draft.changes.result = refused
@@ -212,9 +214,9 @@ def _deleted_place(draft: Draft, job: Job) -> InvalidInput | None:
     return None
 
 
-def _taken_routes(draft: Draft, job: Job) -> InvalidInput | None:
+def _taken_routes(draft: Draft, job: Job, replaces: tuple[str, ...]) -> InvalidInput | None:
     """Of two jobs that are submitted with the same route at once, the first gets it."""
-    found = (claims := job.claims) and Routes(draft.tables).conflicts(claims)
+    found = (claims := job.claims) and Routes(draft.tables).conflicts(claims, replaces)
     return InvalidInput(f"job {job.id!r} was refused: {'; '.join(found)}") if found else None
 
 

@@ -22,7 +22,7 @@ from daemon.model.resources import AllocatedResources
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
 from daemon.state.allocs.table import AllocTable
-from daemon.state.apply import csi, revival
+from daemon.state.apply import csi, disruptions, revival
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.volumes import bind, claim_volumes, refused
@@ -115,6 +115,12 @@ def _store(draft: Draft, command: PlanApply) -> PlanApplied:
         if revival.is_stale(draft, command):
             draft.drop(command.eval_id, "a node that the plan takes for lost has returned")
             return PlanApplied(full=False, placed=0, eval_id=command.eval_id)
+    if command.budget_index:
+        key = (command.namespace, command.job_id)
+        if disruptions.is_overtaken(draft, key, command.budget_index):
+            draft.drop(command.eval_id, disruptions.OVERTAKEN)
+            return PlanApplied(full=False, placed=0, eval_id=command.eval_id)
+        disruptions.record_disruption(draft, key, {})
     run = _Pass(draft, command)
     moved = _job_moved(run)
     for change in command.deployment_changes:

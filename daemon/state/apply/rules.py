@@ -8,6 +8,7 @@ from daemon.state.apply import (  # noqa: F401
     collect,
     csi,
     deployments,
+    disruptions,
     drains,
     ingress,
     intentions,

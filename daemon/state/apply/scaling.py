@@ -1,8 +1,11 @@
 """Apply: `job scale`. Pure.
 
 Theory: a new count makes a new version of the job, so that it can be reverted and rolls out like any other change. A
-call without a count only stores an event. A group cannot be scaled during a deployment, because the deployment depends
-on its total numbers.
+call without a count only stores an event.
+
+While a changed job is being deployed, or after that has failed, a new version would start the deployment again. So the
+count changes in place, and the group grows with the stable version. A deployment that has only changed counts
+is superseded.
 
 Autoscaling makes no version: a few decisions would push every release out of the history, and the deployment of each
 would block the next.
@@ -12,7 +15,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.enums import EvalStatus, JobType
+from daemon.model.deployment import Deployment
+from daemon.model.disruption import BUDGET_SINCE
+from daemon.model.enums import DeploymentStatus, EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
@@ -20,6 +25,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version, carry_source
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
+from daemon.state.job_versions import newest_stable, same_spec, with_current_counts
 
 
 @applies(JobScale)
@@ -44,7 +50,10 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             for each in job.task_groups
         )
         before, job = job, replace(job, task_groups=groups, modify_index=draft.index)
-        if command.is_automatic:
+        if (deployment := _deployment_to_keep(draft, before, group, command)) is not None:
+            draft.put_deployment(_scaled(deployment, group, command.count or 0))
+            draft.put_job(job)
+        elif command.is_automatic:
             draft.put_job(job)
         else:
             scaled = replace(job, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by)
@@ -59,6 +68,51 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
         changed=changed,
         eval_id=evaluation.id if evaluation is not None else "",
     )
+
+
+def _deployment_to_keep(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Deployment | None:
+    """The unfinished or failed deployment of the job, unless the new count supersedes it."""
+    deployment = draft.tables.deployments.latest(job.key)
+    if draft.tables.feature_level < BUDGET_SINCE or job.type is not JobType.SERVICE:
+        return None
+    if deployment is None or deployment.job_version != job.version:
+        return None
+    if deployment.status in (DeploymentStatus.SUCCESSFUL, DeploymentStatus.CANCELLED):
+        return None
+    if command.is_automatic:
+        return deployment
+    if deployment.active and not command.count:
+        return None
+    stable = newest_stable(draft.tables.old_versions.get(job.key) or ())
+    if stable is None or stable.group(group.name) is None:
+        return deployment if deployment.active and not deployment.needs_promotion else None
+    recounted = with_current_counts(stable, job, also=[other.name for other in job.task_groups])
+    return None if same_spec(recounted, job) else deployment
+
+
+def _scaled(deployment: Deployment, group: TaskGroup, count: int) -> Deployment:
+    groups = dict(deployment.task_groups)
+    if deployment.active and (progress := groups.get(group.name)) is not None:
+        groups[group.name] = replace(
+            progress, desired_total=max(0, progress.desired_total + count - group.count)
+        )
+    scaled_groups = tuple(sorted({*deployment.scaled_groups, group.name}))
+    return replace(deployment, task_groups=groups, scaled_groups=scaled_groups)
+
+
+def _must_await(draft: Draft, deployment: Deployment, group: TaskGroup, command: JobScale) -> bool:
+    """Whether the count cannot change before an active deployment has ended."""
+    if draft.tables.feature_level < BUDGET_SINCE:
+        return True
+    rollout = draft.tables.rollouts.get((deployment.namespace, deployment.job_id))
+    if rollout is not None and rollout.is_open:
+        return True
+    count = command.count or 0
+    if count >= group.count:
+        return False
+    # a deployment needs as many healthy allocations as it has canaries
+    progress = deployment.task_groups.get(group.name)
+    return command.is_automatic or (progress is not None and 0 < count < progress.desired_canaries)
 
 
 def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> EncampError | None:
@@ -88,7 +142,7 @@ def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Enc
             ("count_too_high", limits.max) if count > limits.max else ("count_too_low", limits.min)
         )
         details = {"reason": reason, "count": count, "limit": limit}
-    elif deployment is not None:
+    elif deployment is not None and _must_await(draft, deployment, group, command):
         why = f"deployment {deployment.id} is in progress; wait until it has finished, or use `encamp deployment fail`"
         details = {"reason": "scaled_in_deployment"}
     elif command.is_automatic and count < group.count and _is_being_evaluated(draft, job):

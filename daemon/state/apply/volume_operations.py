@@ -54,6 +54,10 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         records = [
             each.operating(is_step_done=True) if each.id == command.volume_id else each for each in records
         ]
+        if command.awaits_budget:
+            for record in records:
+                draft.upsert(draft.tables.volumes, record)
+            return
         concerns_users = _advance(draft, records)
     for evaluation in command.evaluations if concerns_users else ():
         draft.put_eval(evaluation)

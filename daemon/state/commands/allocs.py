@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.base import Strict
+from daemon.model.disruption import BUDGET_SINCE, Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.service import ServiceInstance
@@ -43,6 +44,18 @@ class AllocTransition(Command, frozen=True, kw_only=True):
 
     transitions: dict[str, DesiredTransition]
     evaluations: tuple[Evaluation, ...] = ()
+
+
+class DisruptionGrant(Command, frozen=True, kw_only=True):
+    """Count allocations as stopping, before something other than a plan stops or restarts them."""
+
+    since: ClassVar[int] = BUDGET_SINCE
+
+    namespace: str
+    #: by job id, and then by allocation id.
+    grants: dict[str, dict[str, Grant]]
+    #: the index at which the budget has allowed this.
+    budget_index: int
 
 
 class ServiceDelete(Command, frozen=True, kw_only=True):

@@ -16,7 +16,11 @@ class JobRegister(Command, frozen=True, kw_only=True):
     (0: must not exist); otherwise Conflict.
     """
 
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "replaces": 5}
+
     job: Job
+    #: the jobs of its namespace whose routes it may claim.
+    replaces: tuple[str, ...] = ()
     source: JobSource | None = None
     evaluation: Evaluation | None = None
     enforce_index: int | None = None

@@ -20,7 +20,7 @@ class EvalsUpsert(Command, frozen=True, kw_only=True):
 class PlanApply(Command, frozen=True, kw_only=True):
     """The accepted part of a plan, with the evaluation's outcome if the whole plan was accepted."""
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "presumed_lost": 4}
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "presumed_lost": 4, "budget_index": 5}
 
     eval_id: str
     namespace: str
@@ -37,6 +37,8 @@ class PlanApply(Command, frozen=True, kw_only=True):
     evaluations: tuple[Evaluation, ...] = ()
     #: lost allocations that the plan may replace, and that the return of their node would revive.
     presumed_lost: tuple[str, ...] = ()
+    #: as in `DisruptionGrant`; 0: the plan has no voluntary stop.
+    budget_index: int = 0
 
 
 class PlansApply(Command, frozen=True, kw_only=True):
@@ -67,4 +69,5 @@ def plan_apply(
         deployment_changes=plan.deployment_changes,
         evaluations=evaluations,
         presumed_lost=presumed_lost,
+        budget_index=plan.snapshot_index if plan.uses_budget else 0,
     )

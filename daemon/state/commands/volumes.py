@@ -61,10 +61,13 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
     """One record has performed a step, or the operation has failed. `step` None: at whichever step."""
 
     since: ClassVar[int] = OPERATIONS_SINCE
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "awaits_budget": 5}
 
     operation_id: str
     volume_id: str = ""
     step: Step | None = None
+    #: the next step would stop the users, and does not begin before another entry without this flag.
+    awaits_budget: bool = False
     error: str = ""
     #: stored only if the entry stops the users, or lets them start.
     evaluations: tuple[Evaluation, ...] = ()

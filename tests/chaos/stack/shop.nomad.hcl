@@ -34,7 +34,7 @@ job "shop" {
       }
       check {
         type     = "http"
-        path     = "/"
+        path     = "/health"
         interval = "3s"
         timeout  = "3s"
       }
@@ -69,6 +69,7 @@ job "shop" {
       template {
         destination = "secrets/db.env"
         env         = true
+        rolling     = true
         data        = "PGPASSWORD={{ with nomadVar \"shop/db\" }}{{ .password }}{{ end }}"
       }
     }

@@ -1,16 +1,26 @@
 """The replicated application. It starts slowly, and needs the database only for orders."""
 
 import os
+import signal
 import subprocess
+import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+sick = threading.Event()
+signal.signal(signal.SIGUSR1, lambda *_: sick.set())
+signal.signal(signal.SIGUSR2, lambda *_: sick.clear())
 
 
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path == "/orders":
             self.query("select id from orders")
+        elif self.path == "/health":
+            self.respond(503 if sick.is_set() else 200, b"")
         else:
+            if self.path == "/export":
+                time.sleep(15)  # sleep: a request that outlasts the shutdown delay and the kill timeout
             self.respond(200, os.environ["NOMAD_ALLOC_ID"].encode())
 
     def do_POST(self):

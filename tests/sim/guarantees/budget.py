@@ -18,8 +18,6 @@ class BudgetChecker:
         self._observer = observer
         #: job -> count -> when the job last had that count.
         self._counts = defaultdict(dict)
-        #: task -> the operation that has stopped it: the feature, and the version that the job had.
-        self._stopped_by = {}
         observer.on_sample.append(self._note_counts)
         observer.world.on_stop_signal.append(self._check)
 
@@ -36,9 +34,8 @@ class BudgetChecker:
         if group is None or job_id not in observer.services or task not in observer.serving(job_id):
             return
         reason = observer.records.stop_reason(task)
-        self._stopped_by[task] = (reason, observer.records.version(job_id))
         # the servers have decided on the stop at some time since then
-        decided_s = observer.now_s - NOTICE_S
+        decided_s = observer.now_s - NOTICE_S - task.request_s
         if task.responds_from_s > decided_s or not self._is_voluntary(task, decided_s):
             return
         others = [other for other in observer.instances(job_id) if other is not task]
@@ -51,23 +48,8 @@ class BudgetChecker:
         during.add(f"stopped-by-{reason}")
         if any(other.responds and not self._may_count(other, group, decided_s) for other in others):
             during.add("instance-is-new")
-        during.add("own-gap" if self._is_ahead_of_replacement(task, others, group) else "other-gap")
         message = f"{task} is stopped, which leaves {available} of {count} instances available"
         observer.report(1, "disruption-budget", job_id, message, since_s=observer.now_s, during=during)
-
-    def _is_ahead_of_replacement(self, task, others, group):
-        """Whether the operation that stops the task has stopped another, whose successor may still be starting."""
-        now_s = self._observer.now_s
-        proved_s = now_s - group.update.min_healthy_time_ns / SECOND
-        for stopped in others:
-            if self._stopped_by.get(stopped) != self._stopped_by[task]:
-                continue
-            is_overdue = now_s - stopped.signalled_s > group.update.healthy_deadline_ns / SECOND - NOTICE_S
-            namesakes = [other for other in others if other.config.alloc_name == stopped.config.alloc_name]
-            successors = [other for other in namesakes if other.started_s > stopped.started_s]
-            if not is_overdue and not any(other.first_response_s <= proved_s for other in successors):
-                return True
-        return False
 
     def _is_voluntary(self, task, since_s):
         """After a fault, a stop may be that of a lost allocation, or may have been decided long ago."""

@@ -72,7 +72,7 @@ class Observer:
         """What is wrong with the job now. This tells known failures apart."""
         symptoms = set()
         for task in self.world.running(job_id):
-            if self.records.is_dismissed(task):
+            if self.records.is_dismissed(task) or self.records.is_withdrawn(task):
                 symptoms.add("instance-leaves")
             elif task.is_prestart:
                 symptoms.add("instance-in-prestart")
@@ -82,12 +82,6 @@ class Observer:
                 symptoms.add("instance-broken")
             elif not task.responds and task.signalled_s is None:
                 symptoms.add("instance-starts")
-        group = self.records.group(job_id)
-        if group is None:
-            return symptoms
-        for dependency in group.depends_on:
-            if any(self.records.missed_deadline(task) for task in self.serving(dependency.job)):
-                symptoms.add("dependency-started-late")
         return symptoms
 
     def report(self, guarantee, check, subject, message, *, since_s, during):

@@ -40,9 +40,6 @@ class Records:
             return None
         return job.task_groups[0]
 
-    def version(self, job_id):
-        return self._state.job("default", job_id).version
-
     def is_canary(self, task):
         alloc = self._alloc(task)
         return bool(alloc and alloc.deployment_status and alloc.deployment_status.canary)
@@ -58,10 +55,9 @@ class Records:
         alloc = self._alloc(task)
         return alloc is not None and alloc.desired_status == "run" and not alloc.next_allocation
 
-    def missed_deadline(self, task):
-        """A label: the task's allocation was judged unhealthy when it started."""
-        alloc = self._alloc(task)
-        return bool(alloc and alloc.deployment_status and alloc.deployment_status.healthy is False)
+    def is_withdrawn(self, task):
+        """A label: the node has deregistered the task's services, as it does before a restart."""
+        return not self._state.services.of_alloc(task.config.alloc_id)
 
     def stop_reason(self, task):
         """A label: the feature that stops the task."""

@@ -25,13 +25,18 @@ class TrafficChecker:
         observer.world.on_stop_signal.append(self._check_withdrawn)
 
     def _check_withdrawn(self, task):
-        """An instance leaves its routes before it gets its signal. A sample could miss the gap."""
+        """An instance leaves its routes and ends its requests before its signal. A sample could miss the gap."""
         observer = self._observer
         if not task.responds or not observer.is_calm:
             return
+        during = {f"stopped-by-{observer.records.stop_reason(task)}"}
+        if task.has_open_request:
+            message = f"{task} is stopped during a request"
+            observer.report(
+                1, "cut-request", task.config.job_id, message, since_s=observer.now_s, during=during
+            )
         for job_id, host, path in self._urls:
             if any(task in proxy.targets(host, path) for proxy in self._proxies()):
-                during = {f"stopped-by-{observer.records.stop_reason(task)}"}
                 message = f"{host}{path} leads to {task}, which is being stopped"
                 observer.report(
                     1, "route-to-dead-instance", job_id, message, since_s=observer.now_s, during=during
@@ -48,6 +53,7 @@ class TrafficChecker:
             for proxy in proxies:
                 targets = proxy.targets(host, path)
                 for task in targets:
+                    task.accept_request()
                     self._check_target(job_id, url, task)
                     self._check_not_replaced(job_id, proxy, task)
                 if not targets:
@@ -93,7 +99,7 @@ class TrafficChecker:
             self._refused_since_s.pop(url, None)
             return
         since_s = self._refused_since_s.setdefault(url, observer.now_s)
-        if observer.now_s - since_s < _UPDATE_S:
+        if observer.now_s - since_s < _UPDATE_S + instances[0].request_s:
             return
         machines = [task.machine.name for task in instances]
         during = observer.timeline.since(since_s - NOTICE_S, job_id, *machines)

@@ -42,6 +42,8 @@ class Application:
     count: int
     #: how long an instance needs before it responds.
     start_s: int
+    #: how long its slowest requests last.
+    request_s: int = 0
     size: int = SMALL
     #: each instance has its own volume of each of these names.
     volume_names: tuple[str, ...] = ()
@@ -55,6 +57,12 @@ class Application:
     auto_revert: bool = False
     order: str = STOP_FIRST
     paths: tuple[str, ...] = ("/",)
+    #: in place of those for `paths`.
+    routes: tuple[Route, ...] = ()
+    group: str = "group"
+    deadline_s: int = HEALTHY_DEADLINE_S
+    shutdown_delay_s: int = 0
+    backup_cron: str = ""
 
     @property
     def host(self):
@@ -70,7 +78,7 @@ class Application:
 
 
 APPLICATIONS = (
-    Application("web", count=3, start_s=15, has_variable=True),
+    Application("web", count=3, start_s=15, request_s=6, has_variable=True),
     Application("api", count=2, start_s=4, has_prestart=True, depends_on="db"),
     Application("worker", count=2, start_s=2, is_autoscaled=True),
     Application("db", count=1, start_s=4, size=LARGE, volume_names=("data", "wal"), has_variable=True),
@@ -81,16 +89,20 @@ APPLICATIONS = (
 def service_job(app):
     pacing = {
         "min_healthy_time_ns": 3 * SECOND,
-        "healthy_deadline_ns": HEALTHY_DEADLINE_S * SECOND,
+        "healthy_deadline_ns": app.deadline_s * SECOND,
         "order": app.order,
     }
     update = UpdateStrategy(
-        progress_deadline_ns=60 * SECOND, canary=app.canaries, auto_revert=app.auto_revert, **pacing
+        progress_deadline_ns=2 * app.deadline_s * SECOND,
+        canary=app.canaries,
+        auto_revert=app.auto_revert,
+        **pacing,
     )
     scaling = ScalingPolicy(min=2, max=4, encamp_target=ScalingTarget(cpu=50, down_after_ns=15 * SECOND))
     group = TaskGroup(
-        name="group",
+        name=app.group,
         count=app.count,
+        shutdown_delay_ns=app.shutdown_delay_s * SECOND,
         tasks=_tasks(app),
         networks=(Network(dynamic_ports=(Port(label="http"),)),),
         services=(_service(app),),
@@ -120,12 +132,16 @@ def periodic_job():
 
 def _service(app):
     check = Check(name="alive", type="http", path="/health", interval_ns=2 * SECOND, timeout_ns=SECOND)
-    routes = tuple(Route(host=app.host, path=path, tls=NO_TLS) for path in app.paths)
+    routes = app.routes or tuple(Route(host=app.host, path=path, tls=NO_TLS) for path in app.paths)
     return Service(name=app.name, port_label="http", checks=(check,), routes=routes)
 
 
 def _tasks(app):
-    env = {"RELEASE": str(app.release), "START_S": "inf" if app.is_broken else str(app.start_s)}
+    env = {
+        "RELEASE": str(app.release),
+        "START_S": "inf" if app.is_broken else str(app.start_s),
+        "REQUEST_S": str(app.request_s),
+    }
     mounts = tuple(
         VolumeMount(volume=name, destination=VOLUMES_DIRECTORY + name) for name in app.volume_names
     )

@@ -5,18 +5,17 @@ from __future__ import annotations
 import asyncio
 
 from daemon.api import catalog as api
-from daemon.cli import restart_plan
 from daemon.model.policies import SECOND, START_FIRST
 from tests.sim.guarantees.timeline import CLUSTER
 from tests.sim.mixed import applications
 from tests.sim.mixed.applications import ADMIN_PATH, HEALTHY_DEADLINE_S
-from tests.sim.mixed.operator import Refused
 from tests.support import quotakit
 
 #: a limit in MHz that all jobs together do not reach.
 AMPLE_QUOTA = 100_000
 _CANARY_TRIAL_S = 25
 _DRAIN_DEADLINE_S = 15
+_RESTART_TIMEOUT_S = 60
 
 # ---- versions ----
 
@@ -69,7 +68,7 @@ async def edit_route(operator, draw):
 
 
 async def scale(operator, draw):
-    await operator.call(api.JOB_SCALE, api.JobScaleRequest(job_id=draw.app.name, count=2 + draw.number % 3))
+    await operator.call(api.JOB_SCALE, api.JobScaleRequest(job_id=draw.app.name, count=1 + draw.number % 4))
 
 
 async def autoscale(operator, draw):
@@ -78,22 +77,7 @@ async def autoscale(operator, draw):
 
 
 async def restart(operator, draw):
-    """The procedure of `job restart`, whose command blocks and therefore cannot run here."""
-    response = await operator.call(api.ALLOC_LIST, api.AllocListRequest(job=draw.app.name))
-    running = [alloc for alloc in response.allocations if alloc.client_status == "running"]
-    wanted = [alloc for alloc in running if not alloc.server_terminal]
-    for [alloc] in restart_plan.batches(wanted, "1"):
-        await operator.call(api.ALLOC_RESTART, api.AllocRestartRequest(id=alloc.id))
-        await _await_restart(operator, alloc)
-
-
-async def _await_restart(operator, alloc):
-    for _ in range(HEALTHY_DEADLINE_S):
-        await asyncio.sleep(1.0)
-        response = await operator.call(api.ALLOC_GET, api.IdQuery(id=alloc.id))
-        if restart_plan.restarted(alloc, response.allocation, task="", fresh=False):
-            return
-    raise Refused(f"{alloc.name} does not run again")
+    await operator.restart(draw.app, _RESTART_TIMEOUT_S, reschedule=draw.number % 4 == 0)
 
 
 async def change_variable(operator, draw):

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import uuid
 from dataclasses import replace
 
 from daemon.api import catalog as api
+from daemon.model.backup import BackupTarget
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from daemon.rpc.write_ids import WriteIds
 from tests.sim.mixed.applications import service_job
 from tests.sim.rpc import sim_client
@@ -46,6 +49,32 @@ class Operator:
             except EncampError:
                 await asyncio.sleep(1.0)
 
+    async def prepare_cluster(self):
+        target = BackupTarget(name="target", repository="/backups")
+        await self.call(api.TARGET_PUT, api.BackupTargetPutRequest(target=target))
+        for node in self.cluster.nodes:
+            await node.agent.ready.wait()
+            await self.call(api.INGRESS_APPROVE, api.IngressApproveRequest(id=node.identity.node_id))
+
+    async def install(self, app):
+        for index in range(app.count):
+            for name in app.volumes(index):
+                await self._create_volume(name, self.cluster.nodes[index], app.backup_cron)
+        if app.has_variable:
+            await self.put_variable(app)
+        await self.deploy(app)
+
+    async def _create_volume(self, name, node, cron):
+        volume = DynamicVolume(
+            id=str(uuid.uuid4()),
+            name=name,
+            node_id=node.identity.node_id,
+            plugin_id="mkdir",
+            capabilities=USUAL_CAPABILITIES,
+            backup=BackupPolicy(target="target", stop_tasks=True, cron=cron),
+        )
+        await self.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=True))
+
     def instance(self, app, number):
         """One of the running instances, chosen by its index. Raises: Refused."""
         tasks = sorted(self.observer.running(app.name), key=lambda task: task.config.alloc_name)
@@ -66,6 +95,22 @@ class Operator:
     async def deploy(self, app, **changes):
         """Submit a new release, which replaces all instances."""
         await self.run_job(service_job(replace(app, release=next(self._numbers), **changes)))
+
+    async def restart(self, app, timeout_s, **options):
+        """Like `job restart`, it gives up when it makes no progress. Raises: Refused."""
+        cursor = ""
+        progress_s = self.observer.now_s
+        while True:
+            step = await self.call(
+                api.JOB_RESTART, api.JobRestartRequest(job_id=app.name, cursor=cursor, **options)
+            )
+            if step.begun or step.finished:
+                progress_s = self.observer.now_s
+            if step.failure or self.observer.now_s > progress_s + timeout_s:
+                raise Refused(step.failure or step.waiting or "an instance has not returned")
+            if not step.cursor:
+                return
+            cursor = step.cursor
 
     async def latest_deployment(self, app):
         response = await self.call(api.JOB_LATEST_DEPLOYMENT, api.IdQuery(id=app.name))

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import uuid
 
 from daemon.api import catalog as api
 from daemon.model.alert import Notifier
-from daemon.model.backup import BackupTarget
 from daemon.model.policies import SECOND
 from daemon.model.scopes import Namespace
-from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from tests.sim.faults import Chaos
 from tests.sim.guarantees.autonomy import AutonomyChecker
 from tests.sim.guarantees.backups import BackupChecker
@@ -29,7 +26,7 @@ from tests.sim.proxy import SimProxy
 from tests.sim.receiver import URL, Receiver
 
 #: all nodes have registered by then.
-_INSTALL_S = 10.0
+INSTALL_S = 10.0
 _STATUS_INTERVAL_S = 5.0
 #: from the end of the last action: for a deployment to fail, and for the next one to succeed.
 _RECOVERY_S = 240.0
@@ -37,20 +34,24 @@ _RECOVERY_S = 240.0
 
 def mixed(cluster):
     run = MixedRun(cluster)
-    cluster.world.at(_INSTALL_S, cluster.world.machine("operator").boot, run.main)
+    cluster.world.at(INSTALL_S, cluster.world.machine("operator").boot, run.main)
     cluster.unsettled = run.unsettled
     return ()
+
+
+def add_proxies(cluster):
+    """Make every node an ingress node, and leave out the faults that the observer does not see."""
+    cluster.world.chaos = Chaos(worker_hangs=0.0, worker_dies=0.0, worker_slow_s=0.1)
+    for node in cluster.nodes:
+        node.proxy = SimProxy(node)
 
 
 class MixedRun:
     def __init__(self, cluster):
         self._cluster = cluster
         self._world = world = cluster.world
-        # a worker that hangs would be a fault that the observer does not see
-        world.chaos = Chaos(worker_hangs=0.0, worker_dies=0.0, worker_slow_s=0.1)
         world.cpu_percent = self._cpu_percent
-        for node in cluster.nodes:
-            node.proxy = SimProxy(node)
+        add_proxies(cluster)
         receiver = Receiver(world)
         world.notify = receiver.receive
 
@@ -68,7 +69,7 @@ class MixedRun:
         await self._operator.connect()
         await self._configure_cluster()
         for app in APPLICATIONS:
-            await self._install(app)
+            await self._operator.install(app)
         await asyncio.gather(self._watch_status(), self._work())
 
     def unsettled(self, state):
@@ -88,32 +89,9 @@ class MixedRun:
         call = self._operator.call
         notifier = Notifier(name="ops", url=URL, after_ns=int(AFTER_S * SECOND))
         await call(api.NOTIFIER_PUT, api.NotifierPutRequest(notifier=notifier))
-        target = BackupTarget(name="target", repository="/backups")
-        await call(api.TARGET_PUT, api.BackupTargetPutRequest(target=target))
         await set_quota(self._operator, AMPLE_QUOTA)
         await call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=Namespace(name="default", quota="team")))
-        for node in self._cluster.nodes:
-            await node.agent.ready.wait()
-            await call(api.INGRESS_APPROVE, api.IngressApproveRequest(id=node.identity.node_id))
-
-    async def _install(self, app):
-        for index in range(app.count):
-            for name in app.volumes(index):
-                await self._create_volume(name, self._cluster.nodes[index])
-        if app.has_variable:
-            await self._operator.put_variable(app)
-        await self._operator.deploy(app)
-
-    async def _create_volume(self, name, node):
-        volume = DynamicVolume(
-            id=str(uuid.uuid4()),
-            name=name,
-            node_id=node.identity.node_id,
-            plugin_id="mkdir",
-            capabilities=USUAL_CAPABILITIES,
-            backup=BackupPolicy(target="target", stop_tasks=True),
-        )
-        await self._operator.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=True))
+        await self._operator.prepare_cluster()
 
     async def _watch_status(self):
         while True:

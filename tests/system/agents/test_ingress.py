@@ -7,7 +7,7 @@ import shutil
 import ssl
 import time
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import psutil
 import pytest
@@ -67,6 +67,29 @@ def test_three_lines_give_https_on_every_node_after_one_order(machines):
     left = third.dir / "data/client/ingress"
     wait_for("the end of Caddy", lambda: not ((left / "table").exists() or (left / "caddy").exists()), 60)
     assert "Refused" in browsers[2].once()["status"]
+
+
+def test_an_upload_outlasts_a_restart_and_a_renamed_job_takes_over_the_route(machines):
+    node, *_, desk = machines
+    form_cluster(node)
+    folder = node.home / "site"
+    folder.mkdir()
+    file = folder / "site.nomad.hcl"
+    file.write_text(routed("shop", 'tls = "none"'))
+    node.as_root("apply", "-yes", str(folder))
+    with closing(Browser(desk, node)) as browser:
+        alloc = browser.wait()["alloc"]
+        browser.request("POST", "/", b"a" * 9000, {"Content-Length": "9001"})
+        node.as_root("alloc", "restart", alloc)
+        time.sleep(7)  # sleep: outlasts the shutdown delay and the kill timeout
+        browser.send(b"b")
+        assert json.load(browser.getresponse())["size"] == 9001
+        browser.wait()
+
+        file.write_text(routed("store", 'tls = "none"', host=SHOP, version="2"))
+        assert "has the requests" in node.as_root("apply", "-yes", str(folder), code=1)
+        assert "Removed the job" in node.as_root("apply", "-yes", "-prune", str(folder))
+        assert browser.wait()["version"] == "2"
 
 
 @pytest.mark.long

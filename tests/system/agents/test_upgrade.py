@@ -37,6 +37,8 @@ NEWER: dict[str, tuple[dict[str, str], str]] = {
 }
 
 pytestmark = [pytest.mark.timeout(400)]
+#: the clusters of one level have the same addresses, so they must not run at once.
+SAME_ADDRESSES = pytest.mark.xdist_group("level4")
 
 
 class Upgrade:
@@ -187,7 +189,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
     wait_for("its end", lambda: not processes("98765"))
 
 
-@pytest.mark.parametrize("level", [2, 4])
+@pytest.mark.parametrize("level", [2, pytest.param(4, marks=SAME_ADDRESSES)])
 def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade, level: int) -> None:
     # the cases may run at the same time
     marker = f"98766{level}"
@@ -238,3 +240,35 @@ def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Up
     refused = cluster.run("var", "get", "app/word", server="server3", environment=reader)
     assert "the capability read for the variable 'app/word'" in refused.stderr
     assert processes(marker) == before
+
+
+@pytest.mark.parametrize("level", [4])
+@SAME_ADDRESSES
+def test_planned_work_finishes_in_every_mixture(upgrade: Upgrade) -> None:
+    cluster = upgrade.cluster
+    marker = "987654321"
+    path = upgrade.directory / "web.hcl"
+
+    def replaces_all(*words: str, version: dict[str, str] = upgrade.new) -> None:
+        before = processes(marker)
+        done = cluster.run(*words, environment=version)
+        assert done.returncode == 0, done.stdout + done.stderr
+        wait_for("new tasks", lambda: len(now := processes(marker)) == 2 and now.isdisjoint(before))
+
+    def responds(node: str) -> bool:
+        return cluster.run("node", "meta", "read", "-node-id", node).returncode == 0
+
+    # node2 keeps the old version
+    for names in (["node1", "server1"], ["server2"], ["server3"]):
+        for name in names:
+            upgrade.upgrade(cluster.members[name])
+        wait_for("the nodes", lambda: cluster.ready_nodes() == 2, 60, lambda: logs(cluster))
+        wait_for("a leader", lambda: cluster.run("system", "gc").returncode == 0, 60)
+        path.write_text(service("web", count=2, args=f'["-c", "exec sleep {marker}", "{names[0]}"]'))
+        replaces_all("job", "run", str(path))
+        replaces_all("job", "restart", "-reschedule", "web")
+        wait_for("both nodes' connections", lambda: all(map(responds, ("node1", "node2"))), 60)
+        replaces_all("job", "restart", "web")
+    replaces_all("job", "restart", "web", version=upgrade.old)
+    assert cluster.run("node", "drain", "-enable", "-yes", "node1").returncode == 0
+    assert upgrade.where("web") == {"node2"}

@@ -161,6 +161,7 @@ Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader
 Job.Recommend                       read-job                     operator reader
 Job.Register                        register-job                 operator
+Job.Restart                         alloc-lifecycle              operator
 Job.Revert                          revert-job                   operator
 Job.Scale                           scale-job                    operator
 Job.ScaleStatus                     read-job-scaling             operator reader
@@ -248,6 +249,7 @@ Rebalance.Cancel                    cluster:manage               operator
 Rebalance.Get                       cluster:manage               operator
 Rebalance.Plan                      cluster:manage               operator
 Rebalance.SetAuto                   cluster:manage               operator
+Rebalance.UnmetSpreads              read-job                     operator reader
 Rebalance.Start                     cluster:manage               operator
 Region.AcceptAuthority              cluster:manage               operator
 Region.Ask                          -

@@ -1,4 +1,4 @@
-"""Every field of every request is read by some function that takes this request."""
+"""Every field of every request is read by some function or class that takes this request."""
 
 import ast
 from collections import defaultdict
@@ -15,22 +15,37 @@ COMMON = {*Query.__struct_fields__, *Write.__struct_fields__}
 
 
 def attributes_read():
-    """Name of a type -> what functions read of their parameters of that type."""
+    """Name of a type -> what is read of the parameters and fields of that type."""
     found = defaultdict(set)
     for package in ("server", "node", "agent"):
         for path in (Path(daemon.__file__).parent / package).rglob("*.py"):
             text = path.read_text()
-            for function in ast.walk(ast.parse(text)) if "request" in text else ():
-                if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
-                    for parameter in function.args.args:
-                        for kind in ast.unparse(parameter.annotation or ast.Constant("")).split(" | "):
-                            found[kind.rpartition(".")[2]] |= read_of(function, parameter.arg)
+            for scope in ast.walk(ast.parse(text)) if "request" in text else ():
+                for name, annotation in annotated_names(scope):
+                    for kind in ast.unparse(annotation).split(" | "):
+                        found[kind.rpartition(".")[2]] |= read_of(scope, name)
     return found
 
 
-def read_of(function, name):
-    nodes = (each for each in ast.walk(function) if isinstance(each, ast.Attribute))
-    return {each.attr for each in nodes if getattr(each.value, "id", "") == name}
+def annotated_names(scope):
+    """The parameters of a function, or the fields of a class."""
+    if isinstance(scope, ast.FunctionDef | ast.AsyncFunctionDef):
+        return [(each.arg, each.annotation) for each in scope.args.args if each.annotation]
+    if isinstance(scope, ast.ClassDef):
+        fields = (each for each in scope.body if isinstance(each, ast.AnnAssign))
+        return [(f"self.{each.target.id}", each.annotation) for each in fields]
+    return []
+
+
+def read_of(scope, name):
+    nodes = (each for each in ast.walk(scope) if isinstance(each, ast.Attribute))
+    return {each.attr for each in nodes if dotted_name(each.value) == name}
+
+
+def dotted_name(node):
+    if isinstance(node, ast.Attribute):
+        return f"{dotted_name(node.value)}.{node.attr}"
+    return getattr(node, "id", "")
 
 
 def read_by_shared_handlers():

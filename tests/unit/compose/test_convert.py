@@ -296,3 +296,14 @@ def test_a_route_publishes_only_the_port_for_the_ingress_nodes(job, tmp_path):
             one(f"{keys}\nx-encamp: {{route: a.com}}", "networks: {back: {internal: true}}"),
         )
         assert result.job is None and problem in render(result.diagnostics)
+
+
+@pytest.mark.parametrize(
+    ("timings", "allowed_s"),
+    [("interval: 20s, retries: 60", 1200), ("start_period: 4m, retries: 10", 540), ("interval: 2m", 360)],
+)
+def test_a_service_has_as_long_to_become_healthy_as_in_docker(job, timings, allowed_s):
+    [group] = job(
+        f"services: {{db: {{image: db, restart: always, healthcheck: {{test: ready, {timings}}}}}}}"
+    ).task_groups
+    assert allowed_s * SECOND < group.update.healthy_deadline_ns < group.update.progress_deadline_ns

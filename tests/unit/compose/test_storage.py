@@ -87,3 +87,13 @@ def test_the_image_of_a_dependency_is_built_first(tmp_path):
         "name: p\nservices: {a: {build: ., depends_on: [b]}, b: {image: b, depends_on: [c]}, c: {build: .}}\n"
     )
     assert [each.image for each in read(tmp_path, text).needs.builds] == ["p-c", "p-a"]
+
+
+@pytest.mark.parametrize(("first", "second", "rolling"), [(3, 1, True), (1, 3, False)])
+def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_path, first, second, rolling):
+    text = "services: {app: {image: app, scale: %d, secrets: [key]}}\nsecrets: {key: {external: true}}"
+    before = read(tmp_path, text % first).job
+    after = read(tmp_path, text % second, lambda *_: Deployed(before, 5)).job
+    for job in (before, after):
+        [template] = job.group("app").tasks[0].templates
+        assert template.rolling is rolling

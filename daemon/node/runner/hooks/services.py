@@ -6,11 +6,13 @@ state. A check's result reaches the core only if it changes something.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
 from functools import partial
 
 from msgspec.structs import replace
 
+from daemon.model.route import REQUEST_DRAIN_NS
 from daemon.model.service import ALLOC_MODES, ServiceInstance
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
@@ -20,6 +22,7 @@ from daemon.node.runner.records import AllocPhase, Phase
 from daemon.node.runner.specs import Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
+from daemon.node.services.connections import routed_listeners
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import (
     Registration,
@@ -29,6 +32,8 @@ from daemon.node.services.registrations import (
     still_listed,
 )
 from daemon.node.services.script import Expand, FindTask, run_script
+
+_DRAIN_POLL_S = 0.25
 
 
 class ServiceHook:
@@ -87,11 +92,11 @@ class ServiceHook:
 
     def _is_registered(self, registration: Registration) -> bool:
         record = self._core.record
+        is_restarting = record.restart is not None and record.restart.is_whole
+        is_due = record.phase == AllocPhase.RUNNING and not is_restarting
         if registration.instance.task:
-            is_due = self._core.tasks[registration.instance.task].record.phase == Phase.RUNNING
-        else:
-            is_restarting = record.restart is not None and record.restart.is_whole
-            is_due = record.phase == AllocPhase.RUNNING and not is_restarting
+            task = self._core.tasks[registration.instance.task]
+            is_due = task.record.phase == Phase.RUNNING and (is_due or not task.spec.leaves_with_group)
         if is_due and registration.fault:
             # the task had started before an update or a template changed the value, which may be a secret
             outcome = "is not registered" if registration.is_withheld else "will fail the next start"
@@ -180,6 +185,19 @@ class ServiceHook:
         if checked != self._reported:
             self._reported = checked
             self._post(checked)
+
+    async def drain_requests(self, placed: Placed) -> None:
+        """Prolong the shutdown delay that has just passed while requests are open, and then tell the core."""
+        core = self._core
+        handles = {name: task.record.handle for name, task in core.tasks.items() if task.record.handle}
+        listeners = routed_listeners(placed, handles)
+        delay_ns = core.delay_ends_ns
+        until_ns = delay_ns - core.spec.shutdown_delay_ns + REQUEST_DRAIN_NS
+        while self._deps.now_ns() < until_ns and await self._deps.prober.has_connections(listeners):
+            await asyncio.sleep(_DRAIN_POLL_S)
+            if core.delay_ends_ns != delay_ns:
+                return  # a stop has followed a restart with a delay of its own, or does not wait at all
+        self._post(i.GroupDelayOver())
 
     def close(self) -> None:
         """Stop all checks."""

@@ -14,7 +14,7 @@ from daemon.api import catalog as api
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import Conflict, InvalidInput, Unavailable
+from daemon.model.errors import UNKNOWN_METHOD, Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
@@ -442,7 +442,13 @@ def test_stop_never_guesses(agent: ScriptedAgent, encamp: Encamp) -> None:
     assert agent.called(api.JOB_DEREGISTER) == []
 
 
-def test_restart_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> None:
+def unknown_method(_request):
+    raise NotFound(f"{UNKNOWN_METHOD}: 'Job.Restart'")
+
+
+def test_restart_with_an_older_leader_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> None:
+    agent.on(api.JOB_RESTART, unknown_method)
+    agent.on(api.SERVER_MEMBERS, api.SERVER_MEMBERS.response())
     done: set[str] = set()
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     agent.on(api.ALLOC_RESTART, lambda request: (done.add(request.id), api.Empty())[1])
@@ -463,13 +469,39 @@ def test_restart_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> N
     assert [request.id for request in agent.called(api.ALLOC_RESTART)] == list(ids)
 
 
-def test_restart_says_what_does_not_come_back(agent: ScriptedAgent, encamp: Encamp) -> None:
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [
+        ({"begun": ("8a1f0000-a",), "pending": ("8a1f0000-a",)}, "after 0.05 s: allocation 8a1f0000"),
+        ({"begun": ("8a1f0000-a",), "failure": "the disk is full"}, "the disk is full"),
+        (
+            {"waiting": "1 of 3 are available."},
+            "2 allocations not restarted after 0.05 s. 1 of 3 are available.",
+        ),
+    ],
+)
+def test_restart_says_why_it_fails(agent: ScriptedAgent, encamp: Encamp, step, message) -> None:
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
-    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(running(),)))
-    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
-    agent.on(api.ALLOC_RESTART, api.Empty())
-    result = encamp("job", "restart", "-timeout", "200ms", "web")
-    assert result.code == 1 and "8a1f0000" in result.err
+    agent.on(api.JOB_RESTART, api.JobRestartResponse(cursor="next", total=3, remaining=2, **step))
+    result = encamp("job", "restart", "-timeout", "50ms", "web")
+    assert result.code == 1
+    assert message in result.err
+
+
+def test_restart_continues_after_an_error_if_asked_to(agent: ScriptedAgent, encamp: Encamp) -> None:
+    steps = {
+        "": api.JobRestartResponse(
+            cursor="2", total=2, remaining=1, begun=("a",), failure="the disk is full"
+        ),
+        "2": api.JobRestartResponse(cursor="3", total=2, begun=("b",), pending=("b",)),
+        "3": api.JobRestartResponse(total=2, finished=("b",)),
+    }
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_RESTART, lambda request: steps[request.cursor])
+    result = encamp("job", "restart", "-on-error", "continue", "web")
+    assert result.code == 1
+    assert 'Allocation "b" is running' in result.out
+    assert "1 of 2 batches failed" in result.out
 
 
 def test_inspect_and_history(agent: ScriptedAgent, encamp: Encamp) -> None:

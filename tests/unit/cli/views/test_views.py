@@ -11,7 +11,6 @@ from daemon.api.devices import DeviceFigure, DeviceUsage
 from daemon.api.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import HostStatsResponse, NodeResponse
-from daemon.cli.restart_plan import batches, restarted
 from daemon.cli.text import render
 from daemon.cli.views import allocs, devices, evals, jobs, nodes
 from daemon.cli.views.metrics import score_lines
@@ -31,10 +30,10 @@ from daemon.model.resources import (
     AllocatedShared,
     AllocatedTask,
 )
+from daemon.model.restart import read_batch_size
 from daemon.model.summary import GroupSummary
 from daemon.model.tasks import TaskEvent, TaskState
 from tests.support.cli.records import (
-    ALLOC_2,
     EVAL,
     NODE,
     NOW_NS,
@@ -45,7 +44,6 @@ from tests.support.cli.records import (
     make_eval,
     make_job,
     make_stub,
-    running,
 )
 
 
@@ -336,26 +334,16 @@ def test_plan_words(annotation: GroupAnnotation, words: str, changing: bool) -> 
 
 
 @pytest.mark.parametrize(
-    ("count", "size", "cut"),
-    [(5, "2", [2, 2, 1]), (5, "100%", [5]), (5, "40%", [2, 2, 1]), (3, "1%", [1, 1, 1]), (3, "9", [3])],
+    ("count", "size", "expected"), [(5, "2", 2), (5, "100%", 5), (5, "40%", 2), (3, "1%", 1), (3, "9", 9)]
 )
-def test_batches(count: int, size: str, cut: list[int]) -> None:
-    listed = [make_alloc(id=f"{n:08d}", name=f"web.front[{n}]") for n in range(count)]
-    assert [len(batch) for batch in batches(listed, size)] == cut
+def test_batches(count: int, size: str, expected: int) -> None:
+    assert read_batch_size(size, count) == expected
 
 
-@pytest.mark.parametrize("size", ["0", "-1", "x", "101%", "%"])
+@pytest.mark.parametrize("size", ["0", "-1", "x", "101%", "%", "²", "9" * 20])
 def test_bad_batches(size: str) -> None:
     with pytest.raises(InvalidInput, match="batch-size"):
-        batches([make_alloc()], size)
-
-
-def test_restarted_only_when_started_anew() -> None:
-    assert not restarted(running(), running(), "", False)
-    assert restarted(running(), running(restarts=1), "", False)
-    assert not restarted(running(), make_alloc(), "", False)
-    assert restarted(running(), running(id=ALLOC_2), "", True)
-    assert restarted(running(), running(), "", False, frozenset({"server"})), "a sidecar goes on as it was"
+        read_batch_size(size, 1)
 
 
 def test_the_scores_of_the_best_nodes_with_their_parts() -> None:

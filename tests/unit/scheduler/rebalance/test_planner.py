@@ -89,6 +89,15 @@ def test_what_never_moves(changes, reason):
     assert not plan.moves and plan.staying == {reason: 4}
 
 
+@pytest.mark.parametrize("replicated", ["a", "z"])
+def test_among_equal_moves_those_without_downtime_are_chosen(replicated):
+    starts_first = {"migrate": MigrateStrategy(order="start-first")}
+    jobs = [sized("m", 1), sized("n", 1), sized(replicated, 2), sized(replicated * 2, 1, **starts_first)]
+    nodes = [node(number, attributes={"encamp.feature_level": "4"}) for number in range(2)]
+    plan = plan_rebalance(grown(nodes[:1], jobs, nodes[1:]).state, ["even"], 1)
+    assert [move.interrupts for move in plan.moves] == [False, False]
+
+
 def test_a_single_instance_moves_with_a_warning_and_never_automatically():
     state = grown([node(0)], [sized(name, 1) for name in "abcdef"], [node(1)]).state
     plan = plan_rebalance(state, ["even"], 1, 2)

@@ -48,7 +48,7 @@ LEAST = {
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
     "read-job": """Alert.List Alloc.GetServiceRegistrations Job.GetServiceRegistrations
-        Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root
+        Job.Usage Job.FailureUsage Job.Recommend Route.List Route.Usage Ingress.Root Rebalance.UnmetSpreads
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.Failures Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
@@ -75,7 +75,7 @@ LEAST = {
     "promote-deployment": "Deployment.Promote",
     "set-alloc-health-deployment": "Deployment.SetAllocHealth",
     "delete-service-registration": "Service.Delete",
-    "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal",
+    "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal Job.Restart",
     "alloc-exec alloc-node-exec": "Allocations.Exec",
     "host-volume-read": "HostVolume.Get HostVolume.List HostVolume.ListClaims Backup.ListRepositories",
     "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel",

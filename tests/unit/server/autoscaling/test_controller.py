@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.jobspec.parse import parse_job
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.errors import PermissionDenied
 from daemon.model.ingress import IngressReport
 from daemon.model.levels import ATTRIBUTE, LEVEL
@@ -100,7 +100,9 @@ async def test_a_group_that_cannot_grow_says_why_and_still_shrinks(site, limit):
     assert await site.load(1, 30) == 2
 
 
-async def test_requests_are_summed_and_a_silent_ingress_node_never_scales_down(site, monkeypatch):
+async def test_requests_are_summed_and_a_silent_ingress_node_holds_the_count_until_it_is_gone(
+    site, monkeypatch
+):
     reports = [IngressReport(rates={"shop.example.com": 150.0, "other.example.com": 900.0})] * 2
     monkeypatch.setattr(RouteController, "nodes", lambda _: [(site.node, each) for each in reports])
     monkeypatch.setattr(RouteController, "is_approved", lambda *_: True)
@@ -113,6 +115,13 @@ async def test_requests_are_summed_and_a_silent_ingress_node_never_scales_down(s
     reports[1] = IngressReport(rates={})
     assert await site.load(0, 30) == 3
 
+    down = replace(
+        site.node, status=NodeStatus.DOWN, status_updated_at_ns=site.kit.server.context.clock.now_ns()
+    )
+    monkeypatch.setattr(RouteController, "nodes", lambda _: [(site.node, reports[1]), (down, None)])
+    assert await site.load(0, 110) == 3
+    assert await site.load(0, 40) == 2
+
 
 async def test_submissions_and_reverts_keep_the_count(site):
     await site.run()
@@ -120,7 +129,8 @@ async def test_submissions_and_reverts_keep_the_count(site):
     await site.run()
     assert site.state.job("default", "web").version == 0
     await site.run(mark="2")
-    assert await site.load(6, healthy=None) == 4 and "in progress" in await site.why()
+    assert await site.load(5, healthy=None) == 5
+    assert await site.load(2, 30, healthy=None) == 5 and "in progress" in await site.why()
     assert await site.load(6, 20) == 6
     await site.kit.call(api.JOB_REVERT, api.JobRevertRequest(job_id="web", job_version=0))
     assert await site.load(6) == 6 and site.state.job_source("default", "web", 2).written_counts == {"g": 2}

@@ -336,11 +336,13 @@ async def test_updates_cannot_leave_more_and_more_allocations_behind(kit):
 
 
 @pytest.mark.parametrize("memory_mb", [200, None], ids=["full quota", "full node"])
-async def test_an_update_proceeds_although_a_higher_count_finds_no_room(kit, memory_mb):
+async def test_an_update_proceeds_within_its_budget_although_a_higher_count_finds_no_room(kit, memory_mb):
     await limited(kit, memory_mb=memory_mb or 10_000)
     [node] = kit.nodes.values()
-    shape = {"group": {"update": UpdateStrategy(max_parallel=1)}, "cpu": 100 if memory_mb else 2000}
+    shape = {"group": {"update": UpdateStrategy(max_parallel=2)}, "cpu": 100 if memory_mb else 2000}
     await kit.run_and_settle(sized(count=2, **shape))
+    for each in kit.allocs("web"):
+        await kit.report(node, each, ClientStatus.RUNNING, healthy=True)
     await kit.run_and_settle(sized(count=3, env={"V": "2"}, **shape))
     for updated in (1, 2):
         await kit.until(

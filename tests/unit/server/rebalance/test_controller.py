@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 
 import pytest
@@ -146,6 +147,7 @@ async def test_an_instance_that_became_healthy_too_late_does_not_block_its_group
     assert not await planned(site)
     [late] = [each for each in site.live("web") if not each.is_healthy]
     await offer(site, site.nodes[late.node_id], late, instance(late, status=Health.PASSING))
+    await asyncio.sleep(10)  # sleep: min_healthy_time, in virtual time
     assert await planned(site)
 
 
@@ -153,7 +155,7 @@ async def test_allocations_beyond_a_lowered_count_do_not_let_more_move_at_once(s
     await grow(site, sized("web", 6))
     job = site.state.job("default", "web")
     lowered = replace(job, task_groups=(replace(job.task_groups[0], count=2),))
-    assert movable(site.state, lowered, site.live("web"), set(), 0, is_automatic=False).at_once == 1
+    assert movable(site.state, lowered, site.live("web"), 0, is_automatic=False).at_once == 1
 
 
 async def test_a_move_to_a_node_that_goes_down_says_so(site):

@@ -1,0 +1,50 @@
+"""Adds the availability of instances to the scheduler's input, for the groups in which it may stop some. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from msgspec.structs import replace
+
+from daemon.health.availability import Assessor, Purpose
+from daemon.model.alloc import Allocation
+from daemon.model.disruption import BUDGET_SINCE
+from daemon.model.enums import JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.plan import EvalInput
+from daemon.state.state import State
+
+
+def with_availability(state: State, item: EvalInput) -> EvalInput:
+    """Below the feature level of the budget, the scheduler decides without it, as the older servers do."""
+    job = item.job
+    if job is None or job.stop or not item.allocs or state.feature_level < BUDGET_SINCE:
+        return item
+    if job.type not in (JobType.SERVICE, JobType.SYSTEM):
+        return item
+    by_group: defaultdict[str, list[Allocation]] = defaultdict(list)
+    for alloc in item.allocs:
+        if not alloc.server_terminal:
+            by_group[alloc.task_group].append(alloc)
+    removed = [group for old in item.old_jobs for group in old.task_groups if job.group(group.name) is None]
+    removed = [group for group in removed if group.routed and group.name in by_group]
+    for_updates = {}
+    for_moves = {}
+    for group in (*job.task_groups, *removed):
+        allocs = by_group[group.name]
+        if group.once:
+            continue
+        if removed or _is_changing(job, group, allocs):
+            for_updates[group.name] = Assessor(state, job, group, Purpose.UPDATE, item.now_ns).of_group(
+                allocs
+            )
+        if job.type is JobType.SERVICE and any(alloc.is_leaving for alloc in allocs):
+            for_moves[group.name] = Assessor(state, job, group, Purpose.MOVE, item.now_ns).of_group(allocs)
+    return replace(item, for_updates=for_updates, for_moves=for_moves)
+
+
+def _is_changing(job: Job, group: TaskGroup, allocs: list[Allocation]) -> bool:
+    """Whether the group has allocations of an older version, or too many."""
+    if job.type is JobType.SERVICE and len(allocs) > group.count:
+        return True
+    return any(alloc.job_spec_index != job.job_modify_index for alloc in allocs)

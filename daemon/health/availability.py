@@ -1,0 +1,181 @@
+"""The rule of availability: an instance's main tasks run, and its checks pass now. Pure.
+
+Theory: a node's verdict on an allocation's health describes one moment in the past, so it only serves as the proof of
+`min_healthy_time`, and only if nothing has happened since. That is true of nearly all instances, which therefore need
+no look at their compressed task states. The cost depends on the size of the group, never on that of the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from enum import Enum, auto
+
+from daemon.model.alloc import Allocation
+from daemon.model.disruption import Availability, Grant, GroupAvailability
+from daemon.model.enums import ClientStatus, JobType, TaskStateName
+from daemon.model.job import Job, TaskGroup
+from daemon.model.policies import MigrateStrategy, UpdateStrategy
+from daemon.model.service import Health, ServiceInstance
+from daemon.model.tasks import TaskState
+from daemon.state.state import State
+
+
+class Purpose(Enum):
+    """The kind of operation that asks. It selects the block of the job file whose settings apply."""
+
+    #: deployments, scaling and `depends_on`. Only these ignore the failures of a check with `on_update = "ignore"`.
+    UPDATE = auto()
+    #: drains, rebalancing, and moves and backups of volumes.
+    MOVE = auto()
+    RESTART = auto()
+
+
+def group_availability(
+    state: State, job: Job, group: TaskGroup, purpose: Purpose, now_ns: int
+) -> GroupAvailability:
+    """The availability of all instances of a group."""
+    allocs = (alloc for alloc in state.alloc_outlines(*job.key) if alloc.task_group == group.name)
+    return Assessor(state, job, group, purpose, now_ns).of_group(allocs)
+
+
+class Assessor:
+    """Judges the instances of one group at one moment. Outlines of their allocations are enough."""
+
+    def __init__(self, state: State, job: Job, group: TaskGroup, purpose: Purpose, now_ns: int) -> None:
+        self._state = state
+        self._job = job
+        self._group = group
+        self._purpose = purpose
+        self._now_ns = now_ns
+        self._rules: UpdateStrategy | MigrateStrategy = group.update or UpdateStrategy()
+        self._reads_checks = purpose is not Purpose.UPDATE or self._rules.health_check == "checks"
+        if purpose is Purpose.MOVE and group.migrate is not None:
+            self._rules = group.migrate
+            self._reads_checks = group.migrate.health_check == "checks"
+        self._grants = state.grants(job.key)
+        self._restarted = state.restarted(job.key)
+        #: job version -> whether checks count for its allocations.
+        self._is_checked: dict[int, bool] = {}
+
+    def of_group(self, allocs: Iterable[Allocation]) -> GroupAvailability:
+        """`allocs`: all of the group."""
+        is_system = self._job.type is JobType.SYSTEM
+        instances = {}
+        wanted = self._group.count
+        for alloc in allocs:
+            if alloc.terminal:
+                has_completed = alloc.client_status is ClientStatus.COMPLETE and not alloc.server_terminal
+                if has_completed and (self._group.may_complete or self._group.once):
+                    wanted -= 1
+            # the canaries of a system job replace instances, whereas others get no traffic
+            elif is_system or not alloc.is_canary:
+                instances[alloc.id] = self.of(alloc)
+        if is_system:
+            # nothing can replace an instance on a silent node
+            wanted = sum(status is not Availability.SUSPECTED for status in instances.values())
+        return GroupAvailability(wanted=wanted, instances=instances)
+
+    def of(self, alloc: Allocation) -> Availability:
+        """The availability of an allocation that is not terminal."""
+        node = self._state.node(alloc.node_id)
+        if node is None or node.is_absent or alloc.client_status is ClientStatus.UNKNOWN:
+            return Availability.SUSPECTED
+        if alloc.desired_transition.migrate:
+            is_past_deadline = node.drain_strategy is None and not node.ready
+            if is_past_deadline or alloc.desired_transition.by_user:
+                return Availability.STOPPING
+        passing_since_ns = self._passing_since_ns(alloc)
+        is_undisturbed = alloc.id not in self._restarted and alloc.id not in self._grants
+        if is_undisturbed and passing_since_ns is not None and _was_healthy_after(alloc, passing_since_ns):
+            return Availability.AVAILABLE
+        return self._by_tasks(self._state.alloc(alloc.id) or alloc, passing_since_ns)
+
+    def satisfies_dependants(self, alloc: Allocation, *, needs_verdict: bool) -> bool:
+        """Whether the instance is healthy for `depends_on`, which accepts warnings once a deployment is over."""
+        services = self._state.services.offered(alloc.id)
+        if not all(service.is_usable for service in services):
+            return False
+        if self._group.has_checks and not services:
+            return False
+        if alloc.is_unhealthy:
+            return self.of(alloc) is Availability.AVAILABLE
+        return alloc.is_healthy or not needs_verdict
+
+    def _by_tasks(self, alloc: Allocation, passing_since_ns: int | None) -> Availability:
+        names = {task.name for task in self._spec(alloc).tasks if task.lifecycle is None}
+        tasks = [task for name, task in alloc.task_states.items() if name in names and not task.successful]
+        if is_outstanding(self._grants.get(alloc.id), alloc, self._now_ns):
+            return Availability.STOPPING
+        if any(task.is_stopping for task in tasks):
+            return Availability.STOPPING
+        started_ns = max((max(task.started_at_ns, task.last_restart_ns) for task in tasks), default=0)
+        started_ns = max(started_ns, alloc.create_time_ns)
+        if passing_since_ns is None or not self._runs(alloc, tasks):
+            is_starting = self._is_starting(alloc, tasks, started_ns)
+            return Availability.STARTING if is_starting else Availability.FAILING
+        since_ns = max(started_ns, passing_since_ns)
+        if self._now_ns - since_ns >= self._rules.min_healthy_time_ns or _was_healthy_after(alloc, since_ns):
+            return Availability.AVAILABLE
+        return Availability.SETTLING
+
+    def _runs(self, alloc: Allocation, tasks: list[TaskState]) -> bool:
+        if self._group.once and self._purpose is Purpose.MOVE:
+            return False  # a move would repeat its work, so it has until its deadline to complete
+        all_run = all(task.state is TaskStateName.RUNNING for task in tasks)
+        return all_run and alloc.client_status is ClientStatus.RUNNING
+
+    def _is_starting(self, alloc: Allocation, tasks: list[TaskState], started_ns: int) -> bool:
+        """Whether an instance that does not serve may simply be slow."""
+        if self._now_ns >= started_ns + self._rules.healthy_deadline_ns:
+            return False
+        if any(task.is_crashing for task in tasks):
+            return False
+        verdict = alloc.deployment_status
+        if verdict is not None and verdict.healthy is not None and verdict.timestamp_ns >= started_ns:
+            return False
+        services = self._state.services.of_alloc(alloc.id)
+        return not any(service.pass_time_ns and not self._passes(alloc, service) for service in services)
+
+    def _passing_since_ns(self, alloc: Allocation) -> int | None:
+        """Since when its checks pass; None: they do not; 0: it has none, or the time is not recorded."""
+        if alloc.job_version not in self._is_checked:
+            self._is_checked[alloc.job_version] = self._reads_checks and self._spec(alloc).has_checks
+        if not self._is_checked[alloc.job_version]:
+            return 0
+        services = self._state.services.of_alloc(alloc.id)
+        if not services or not all(self._passes(alloc, service) for service in services):
+            return None
+        return max(service.pass_time_ns for service in services)
+
+    def _passes(self, alloc: Allocation, service: ServiceInstance) -> bool:
+        if service.status in (Health.PASSING, Health.UNCHECKED):
+            return True
+        settings = self._on_update(alloc, service)
+        if service.status is Health.WARNING:
+            return bool(settings & {"ignore_warnings", "ignore"})
+        return service.status is Health.FAILING and self._purpose is Purpose.UPDATE and "ignore" in settings
+
+    def _on_update(self, alloc: Allocation, instance: ServiceInstance) -> set[str]:
+        """The `on_update` of the checks that may have caused its status. A node reports only the worst one."""
+        group = self._spec(alloc)
+        owner = group.task(instance.task) or group
+        named = [service for service in owner.services if service.name == instance.service_name]
+        # an interpolated name, an alias or a proxy may belong to any of them
+        return {check.on_update for service in named or owner.services for check in service.checks}
+
+    def _spec(self, alloc: Allocation) -> TaskGroup:
+        """The group in the version that the allocation runs."""
+        if alloc.job_version == self._job.version:
+            return self._group
+        version = self._state.job_version(*self._job.key, alloc.job_version) or self._job
+        return version.group(alloc.task_group) or self._group
+
+
+def is_outstanding(grant: Grant | None, alloc: Allocation, now_ns: int) -> bool:
+    """Whether the allocation was allowed to restart, and may do so at any moment."""
+    return grant is not None and not grant.is_expired(now_ns) and not grant.is_used(alloc)
+
+
+def _was_healthy_after(alloc: Allocation, time_ns: int) -> bool:
+    verdict = alloc.deployment_status
+    return alloc.is_healthy and verdict is not None and verdict.timestamp_ns >= time_ns

@@ -1,0 +1,109 @@
+"""The disruption budget: no voluntary stop leaves a group with fewer than `count - max_parallel` available. Pure.
+
+Theory: the budget is not a counter that operations take from and give back. It follows from the availability of the
+instances, so it includes the gaps that failures and other operations have made. Stopping a failing instance costs
+nothing, so those go first, and a broken group can always be repaired.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from daemon.model.alloc import Allocation
+from daemon.model.disruption import Availability, GroupAvailability
+
+#: candidates stop in this order.
+_RANK = {
+    Availability.FAILING: 0,
+    Availability.STOPPING: 1,
+    Availability.STARTING: 2,
+    Availability.SUSPECTED: 3,
+    Availability.SETTLING: 4,
+    Availability.AVAILABLE: 5,
+}
+_WORDS = {
+    Availability.FAILING: "failing",
+    Availability.STOPPING: "being stopped",
+    Availability.STARTING: "starting",
+    Availability.SUSPECTED: "on a silent node",
+    Availability.SETTLING: "within min_healthy_time",
+}
+
+
+class Budget:
+    """The instances of one group, while one decision chooses those that stop."""
+
+    def __init__(self, group: GroupAvailability) -> None:
+        self.wanted = group.wanted
+        self._instances = dict(group.instances)
+        self.counts = Counter(self._instances.values())
+
+    def status(self, alloc: Allocation) -> Availability | None:
+        """None for an allocation that is no instance, because it has ended or is a canary."""
+        return self._instances.get(alloc.id)
+
+    def set_status(self, alloc: Allocation, status: Availability) -> None:
+        if (before := self.status(alloc)) is not None:
+            self.counts[before] -= 1
+            self.counts[status] += 1
+            self._instances[alloc.id] = status
+
+    def remove(self, alloc: Allocation) -> None:
+        """Forget an instance that ends without a replacement."""
+        if (before := self._instances.pop(alloc.id, None)) is not None:
+            self.counts[before] -= 1
+
+    def spare(self, max_parallel: int) -> int:
+        """How many available instances may stop; negative if too few are available already."""
+        return self.counts[Availability.AVAILABLE] - max(0, self.wanted - max_parallel)
+
+    @property
+    def in_transition(self) -> int:
+        """The instances that are on their way down or up."""
+        changing = (Availability.STOPPING, Availability.STARTING, Availability.SETTLING)
+        return sum(self.counts[status] for status in changing)
+
+    def ordered(self, candidates: Iterable[Allocation]) -> list[Allocation]:
+        """The least available first. Equal ones keep their order."""
+        return sorted(candidates, key=lambda alloc: _RANK[self.status(alloc) or Availability.FAILING])
+
+    def take(
+        self, candidates: Iterable[Allocation], max_parallel: int, *, awaits_starts: bool = False
+    ) -> list[Allocation]:
+        """Choose the candidates that may stop now, at most `max_parallel`. From then on they count as stopping.
+
+        With `awaits_starts`, starting instances are left alone, and hold up the failing ones. That suits an operation
+        that has no other way to pace itself, and that would only start the same again.
+        """
+        chosen: list[Allocation] = []
+        for alloc in self.ordered(candidates):
+            if len(chosen) >= max_parallel:
+                break
+            if self.may_stop(alloc, max_parallel, awaits_starts=awaits_starts):
+                self.set_status(alloc, Availability.STOPPING)
+                chosen.append(alloc)
+        return chosen
+
+    def may_stop(self, alloc: Allocation, max_parallel: int, *, awaits_starts: bool = False) -> bool:
+        """Whether this one instance may stop now."""
+        match self.status(alloc):
+            case None:
+                return True
+            case Availability.AVAILABLE:
+                return self.spare(max_parallel) > 0
+            case Availability.FAILING:
+                under_way = self.in_transition if awaits_starts else self.counts[Availability.STOPPING]
+                return under_way < max_parallel
+            case _:
+                # it may be about to serve, so the group must be able to do without it
+                return not awaits_starts and self.spare(max_parallel) >= 0
+
+    def __str__(self) -> str:
+        """For example: `2 of 3 instances are available (1 failing)`."""
+        gaps = [f"{self.counts[status]} {word}" for status, word in _WORDS.items() if self.counts[status]]
+        if (missing := self.wanted - len(self._instances)) > 0:
+            gaps.append(f"{missing} missing")
+        total = max(self.wanted, len(self._instances))
+        text = f"{self.counts[Availability.AVAILABLE]} of {total} instances are available"
+        return f"{text} ({', '.join(gaps)})" if gaps else text

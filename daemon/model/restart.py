@@ -1,0 +1,49 @@
+"""What `job restart` means in every version: its allocations, the size of a batch, and when tasks run again. Pure."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Iterable
+
+from daemon.model.alloc import Allocation
+from daemon.model.disruption import Grant
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import InvalidInput
+
+ALL_AT_ONCE = "100%"
+_DIGITS_MAX = 18
+
+
+def to_restart(job_id: str, allocs: Iterable[Allocation], group: str) -> list[Allocation]:
+    """The running ones of a group, or of all, in their order. Raises: InvalidInput, if there are none."""
+    running = [
+        alloc for alloc in allocs if alloc.client_status == ClientStatus.RUNNING and not alloc.terminal
+    ]
+    chosen = [alloc for alloc in running if group in ("", alloc.task_group)]
+    if not chosen:
+        raise InvalidInput(
+            f'job "{job_id}" has no running allocation to restart; `encamp job why {shlex.quote(job_id)}` says why'
+        )
+    return sorted(chosen, key=lambda alloc: (alloc.task_group, alloc.name, alloc.id))
+
+
+def read_batch_size(text: str, total: int) -> int:
+    """A number, or a percentage of `total`. Raises: InvalidInput."""
+    digits = text.removesuffix("%")
+    is_percentage = digits != text
+    number = int(digits) if digits.isdecimal() and len(digits) <= _DIGITS_MAX else 0
+    if number < 1 or (is_percentage and number > 100):
+        raise InvalidInput(
+            f"-batch-size {text[:40]!r}: give a number from 1, or a percentage from 1% to 100%"
+        )
+    return math.ceil(total * number / 100) if is_percentage else number
+
+
+def has_restarted(alloc: Allocation, grant: Grant, task: str) -> bool:
+    """Whether the restart has been carried out. That says nothing about the allocation's checks."""
+    if not grant.is_used(alloc):
+        return False
+    if task in alloc.task_states:
+        return not alloc.task_states[task].waits_for_restart
+    return not any(state.waits_for_restart and not state.is_crashing for state in alloc.task_states.values())

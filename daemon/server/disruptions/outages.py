@@ -1,0 +1,71 @@
+"""Says beforehand where planned work cannot avoid an outage. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+
+from daemon.jobspec.updates import is_destructive
+from daemon.model.enums import JobType
+from daemon.model.health import migrate_rules
+from daemon.model.job import Job, TaskGroup
+from daemon.model.local_data import has_local_data
+from daemon.model.policies import START_FIRST, UpdateStrategy
+from daemon.model.route_changes import shared_resource, successor_groups
+from daemon.state.state import State
+
+#: groups that the warning about a drain names.
+_NAMED_MAX = 10
+
+
+def update_outages(state: State, job: Job) -> Iterator[str]:
+    """For `job plan`: the running groups that this version stops completely before it starts them again."""
+    before = state.job(*job.key)
+    if before is None or before.stop or job.type is not JobType.SERVICE:
+        return
+    summary = state.summary(*job.key).summary
+    for old in before.task_groups:
+        if old.once or old.name not in summary or not summary[old.name].running:
+            continue
+        group = job.group(old.name)
+        if group is None:
+            if shared := shared_resource(old, successor_groups(before, old.name, job)):
+                yield (
+                    f'the routes of group "{old.name}" will be unavailable until its successor has started, '
+                    f"because both use {shared}"
+                )
+        elif group.count and is_destructive(before, job, group.name) and (reason := _update_outage(group)):
+            yield f'group "{group.name}" will be unavailable during the update, because {reason}'
+
+
+def _update_outage(group: TaskGroup) -> str:
+    rules = group.update or UpdateStrategy()
+    if not rules.max_parallel:
+        return "max_parallel = 0 replaces all instances at once"
+    if rules.order == START_FIRST or rules.canary or rules.max_parallel < group.count:
+        return ""
+    if group.count > 1:
+        return f"max_parallel = {rules.max_parallel} replaces all instances at once"
+    if has_local_data(group):
+        return "it has only one instance"
+    return 'it has only one instance; a second one, or update { order = "start-first" }, avoids that'
+
+
+def drain_outages(
+    state: State, node_id: str, may_see: Callable[[str], bool], *, is_forced: bool
+) -> Iterator[str]:
+    """The groups that lose all their instances at once when this node is drained. `may_see` takes a namespace."""
+    live = (alloc for alloc in state.allocs_by_node(node_id) if not alloc.terminal)
+    counts = Counter((alloc.namespace, alloc.job_id, alloc.task_group) for alloc in live)
+    names = []
+    for (namespace, job_id, name), count in sorted(counts.items()):
+        job = state.job(namespace, job_id)
+        group = job.group(name) if job is not None and job.type is JobType.SERVICE else None
+        if group is None or group.once or count < group.count or not may_see(namespace):
+            continue
+        rules = migrate_rules(group)
+        if is_forced or (rules.order != START_FIRST and rules.max_parallel >= group.count):
+            names.append(f"{job_id}.{name}")
+    if names:
+        more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+        yield f"no instance of these groups will be available while they move: {', '.join(names[:_NAMED_MAX])}{more}"

@@ -1,0 +1,103 @@
+"""The operations that wait for the disruption budget, for `job why` and the alerts. Pure.
+
+Theory: a waiting operation asks again and again, and is noted each time. So a wait ends by itself when its operation
+proceeds or is given up, and a new leader knows all waits after a moment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from daemon.health.availability import Purpose, group_availability
+from daemon.health.budget import Budget
+from daemon.model.disruption import Disruption
+from daemon.model.job import Job
+from daemon.model.policies import SECOND, UpdateStrategy
+from daemon.state.job_index import JobKey
+from daemon.state.state import State
+
+#: a wait that was not noted again for so long has ended.
+_LAPSE_NS = 5 * SECOND
+_PURPOSES = {
+    Disruption.DRAIN: Purpose.MOVE,
+    Disruption.MOVE: Purpose.MOVE,
+    Disruption.BACKUP: Purpose.MOVE,
+    Disruption.RESTART: Purpose.RESTART,
+    Disruption.TEMPLATE: Purpose.RESTART,
+}
+_OVERRIDES = {
+    Disruption.DEPLOYMENT: "A higher max_parallel in the update block, or a lower count, lets it continue.",
+    Disruption.SCALE_DOWN: "`encamp alloc stop` stops a surplus instance anyway, or replaces a failing one.",
+    Disruption.HANDOVER: "`encamp alloc stop` stops an instance anyway.",
+    Disruption.DRAIN: "`encamp alloc stop` replaces an instance now; the drain's deadline or -force ends the wait.",
+    Disruption.RESTART: "A higher -batch-size, or -all, lets it continue.",
+    Disruption.TEMPLATE: "`encamp alloc restart` restarts an instance anyway.",
+    Disruption.MOVE: "A higher max_parallel in the migrate block lets it continue; `encamp volume cancel` ends it.",
+    Disruption.BACKUP: "A scheduled backup continues after an hour anyway; `encamp volume cancel` ends it.",
+}
+
+
+class Wait(NamedTuple):
+    """`since_ns`: since when the operation has made no progress."""
+
+    job: Job
+    group: str
+    disruption: Disruption
+    since_ns: int
+
+    def is_overdue(self, now_ns: int) -> bool:
+        """Whether it has lasted longer than an instance may take to stop and to become available again."""
+        group = self.job.group(self.group)
+        groups = self.job.task_groups if group is None else (group,)
+        limit_ns = 0
+        for group in groups:
+            update = group.update or UpdateStrategy()
+            deadline_ns = max(update.healthy_deadline_ns, (group.migrate or update).healthy_deadline_ns)
+            limit_ns = max(limit_ns, group.stop_limit_ns + deadline_ns)
+        return now_ns - self.since_ns > limit_ns
+
+    def describe(self, state: State, now_ns: int) -> str:
+        """What the operation waits for, and how to end the wait."""
+        advice = _OVERRIDES[self.disruption]
+        group = self.job.group(self.group)
+        if group is None:
+            return f'The removed group "{self.group}" serves its routes until its successor is available. {advice}'
+        purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
+        budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
+        return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'
+
+
+class _Span(NamedTuple):
+    since_ns: int
+    noted_ns: int
+
+
+class Waits:
+    """One per leader."""
+
+    def __init__(self) -> None:
+        self._spans: dict[JobKey, dict[tuple[str, Disruption], _Span]] = {}
+
+    def note(self, key: JobKey, group: str, disruption: Disruption, now_ns: int) -> None:
+        """The operation has been refused a stop just now."""
+        spans = self._spans.setdefault(key, {})
+        before = spans.get((group, disruption))
+        since_ns = now_ns if before is None or now_ns - before.noted_ns > _LAPSE_NS else before.since_ns
+        spans[group, disruption] = _Span(since_ns, now_ns)
+
+    def forget(self, key: JobKey) -> None:
+        """The budget of the job has allowed a stop, or the job is gone."""
+        self._spans.pop(key, None)
+
+    def of_job(self, job: Job, now_ns: int) -> list[Wait]:
+        return [
+            Wait(job, group, disruption, span.since_ns)
+            for (group, disruption), span in self._spans.get(job.key, {}).items()
+            if now_ns - span.noted_ns <= _LAPSE_NS and not job.stop
+        ]
+
+    def current(self, state: State, now_ns: int) -> Iterator[Wait]:
+        for key in self._spans:
+            if (job := state.job(*key)) is not None:
+                yield from self.of_job(job, now_ns)

@@ -1,0 +1,132 @@
+"""Job.Restart: carries out the steps that `daemon/server/disruptions/restart.py` decides."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.model.alloc import Allocation, DesiredTransition
+from daemon.model.disruption import Disruption
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.job import Job
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.context import ServerContext
+from daemon.server.disruptions.restart import Progress, Restart, progress_of
+from daemon.server.disruptions.waits import Wait
+from daemon.server.endpoints.base import Endpoints
+from daemon.server.leader import Leader
+from daemon.server.queries import find_job
+from daemon.server.routing.to_node import NodeRouter
+from daemon.state.commands import AllocTransition
+
+#: the longest time that a call waits for news, and how often it looks.
+_WAIT_S = 2.0
+_POLL_S = 0.25
+#: nodes that are called at a time.
+_CALLS_MAX = 64
+
+
+class RestartEndpoints(Endpoints):
+    """A batch begins only when a call arrives, never after it has waited: its client may be gone by then."""
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader], to_node: NodeRouter) -> None:
+        super().__init__(context, leader)
+        self._to_node = to_node
+
+    @handles(api.JOB_RESTART)
+    async def restart(self, request: api.JobRestartRequest, call: Call) -> api.JobRestartResponse:
+        """Raises: InvalidInput, Conflict."""
+        job: Job = call.target
+        progress = progress_of(self._context.state, job, request)
+        if request.skip_batch:
+            return self._answer(replace(progress, batch=()))
+        restart = self._refreshed(job, request, progress)
+        return await (self._await_batch(restart) if progress.batch else self._begin_batch(restart))
+
+    def _refreshed(self, job: Job, request: api.JobRestartRequest, progress: Progress) -> Restart:
+        job = find_job(self._context.state, *job.key)
+        if job.stop:
+            raise Conflict(f'job "{job.id}" was stopped during its restart')
+        return Restart(self._context.state, job, request, progress, self._context.clock.now_ns())
+
+    def _answer(self, progress: Progress) -> api.JobRestartResponse:
+        return api.JobRestartResponse(
+            index=self._context.state.index,
+            cursor=progress.cursor,
+            total=progress.total,
+            remaining=len(progress.remaining),
+            pending=tuple(member.alloc_id for member in progress.batch),
+        )
+
+    async def _await_batch(self, restart: Restart) -> api.JobRestartResponse:
+        until_s = self._context.clock.mono_s() + _WAIT_S
+        status = restart.batch_status()
+        while len(status.pending) == len(restart.progress.batch) and self._context.clock.mono_s() < until_s:
+            await asyncio.sleep(_POLL_S)
+            status = self._refreshed(restart.job, restart.request, restart.progress).batch_status()
+        return replace(
+            self._answer(replace(restart.progress, batch=() if status.failure else tuple(status.pending))),
+            finished=tuple(status.finished),
+            failure=status.failure,
+            warnings=tuple(status.warnings),
+        )
+
+    async def _begin_batch(self, restart: Restart) -> api.JobRestartResponse:
+        grants = self._leader().grants
+        batch = restart.next_batch(grants.restart_budget)
+        progress = replace(restart.progress, remaining=batch.remaining)
+        allocs = [alloc for alloc, _ in batch.members]
+        if not allocs:
+            return replace(self._answer(progress), waiting=await self._await_budget(restart, batch.blocked))
+        if not await grants.grant(allocs):
+            return self._answer(restart.progress)
+        begun = tuple(alloc.id for alloc in allocs)
+        if restart.request.reschedule:
+            await self._reschedule(restart.job, allocs)
+        elif failure := await self._restart_in_place(restart.request, allocs):
+            return replace(self._answer(progress), begun=begun, failure=failure)
+        progress = replace(progress, batch=tuple(member for _, member in batch.members))
+        return replace(self._answer(progress), begun=begun)
+
+    async def _await_budget(self, restart: Restart, groups: list[str]) -> str:
+        """Pause, so that the client may call again at once. Returns what it waits for."""
+        reasons = []
+        for group in groups:
+            self._leader().waits.note(restart.job.key, group, Disruption.RESTART, restart.now_ns)
+            wait = Wait(restart.job, group, Disruption.RESTART, restart.now_ns)
+            reasons.append(wait.describe(restart.state, restart.now_ns))
+        await asyncio.sleep(_WAIT_S / 2)
+        return next(iter(reasons), "")
+
+    async def _reschedule(self, job: Job, allocs: list[Allocation]) -> None:
+        is_known = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
+        command = AllocTransition(
+            time_ns=self._context.clock.now_ns(),
+            transitions={alloc.id: DesiredTransition(migrate=True, by_user=is_known) for alloc in allocs},
+            evaluations=(self._context.evaluation(job, Trigger.ALLOC_STOP),),
+        )
+        await self._context.propose(command)
+
+    async def _restart_in_place(self, request: api.JobRestartRequest, allocs: list[Allocation]) -> str:
+        """Returns the first error, or ""."""
+        calls = asyncio.Semaphore(_CALLS_MAX)
+
+        async def restart(alloc: Allocation) -> str:
+            order = api.AllocRestartRequest(id=alloc.id, task=request.task, all_tasks=request.all_tasks)
+            try:
+                async with calls:
+                    # the caller has the capability of this operation, too
+                    await self._to_node.forward(
+                        order, Call(api.ALLOC_RESTART, Caller(Role.LOCAL), target=alloc)
+                    )
+            except EncampError as error:
+                return error.message
+            return ""
+
+        errors = await asyncio.gather(*map(restart, allocs))
+        return next(filter(None, errors), "")
