@@ -58,7 +58,8 @@ def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
     """Make the namespaces that do not exist, and connect all of them anew with the bridge."""
     has_ipv6 = Path("/proc/sys/net/ipv6").exists()
     mtu = _mtu()
-    lines = unplug(bridge, _ports(lease.alloc_id for lease in leases))
+    _remove_ports(bridge, [port_name(lease.alloc_id) for lease in leases])
+    lines = []
     for lease in leases:
         namespace = namespace_of(bridge, lease.alloc_id)
         if not is_namespace(namespace):
@@ -106,7 +107,8 @@ def disconnect(bridge: Bridge, alloc_ids: Collection[str]) -> None:
     """Remove the links and the namespaces of these allocations, as far as they exist."""
     namespaces = [namespace_of(bridge, each) for each in alloc_ids]
     lines = [f"netns delete {each.name}" for each in namespaces if is_namespace(each)]
-    programs.ip([*unplug(bridge, _ports(alloc_ids)), *lines])
+    _remove_ports(bridge, map(port_name, alloc_ids))
+    programs.ip(lines)
     for namespace in namespaces:
         namespace.unlink(missing_ok=True)
 
@@ -122,9 +124,17 @@ def remove_bridge(bridge: Bridge) -> None:
         for each in NAMESPACES.glob(f"{name}-*")
         if port_name(each.name.removeprefix(f"{name}-")) in ports
     ]
-    programs.ip([*unplug(bridge, sorted(ports)), *lines, f"link delete dev {name}"])
+    _remove_ports(bridge, sorted(ports))
+    programs.ip([*lines, f"link delete dev {name}"])
 
 
-def _ports(alloc_ids: Iterable[str]) -> list[str]:
-    """The interfaces that these allocations have on the node."""
-    return list(filter(has_link, map(port_name, alloc_ids)))
+def _remove_ports(bridge: Bridge, ports: Iterable[str]) -> None:
+    """Remove those of these interfaces that exist."""
+    while ports := list(filter(has_link, ports)):
+        try:
+            programs.ip(unplug(bridge, ports))
+            return
+        except programs.NetworkProblem:
+            # the kernel removes the interface of a deleted namespace in the background, which may be just now
+            if all(map(has_link, ports)):
+                raise

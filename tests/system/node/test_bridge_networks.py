@@ -433,6 +433,26 @@ async def test_a_task_does_not_start_in_the_network_of_the_node_when_its_own_is_
         assert any("cannot join the network" in each for each in told), told
 
 
+async def test_a_network_is_removed_although_its_interface_disappears_meanwhile(data_dir, monkeypatch):
+    real_ip = programs.ip
+    vanished = []
+
+    def ip(lines, **options):
+        if not vanished and (found := re.search(r"link set dev (\S+) group", " ".join(lines))):
+            vanished.append(found[1])
+            real_ip([f"link delete dev {found[1]}"])
+        real_ip(lines, **options)
+
+    async with node(data_dir) as (server, agent):
+        alloc = server.place(bridged(script("t", "exec sleep 60")))
+        await server.status(alloc, "running")
+        namespace = Path(agent.runners[alloc].placed.network.namespace)
+        monkeypatch.setattr(programs, "ip", ip)
+        server.stop(alloc)
+        await until(lambda: not namespace.exists())
+    assert vanished
+
+
 async def test_with_a_range_of_ipv6_allocations_have_such_an_address_and_ports_answer_there(
     data_dir, machine
 ):
