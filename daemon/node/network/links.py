@@ -58,7 +58,7 @@ def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
     """Make the namespaces that do not exist, and connect all of them anew with the bridge."""
     has_ipv6 = Path("/proc/sys/net/ipv6").exists()
     mtu = _mtu()
-    _remove_ports(bridge, [port_name(lease.alloc_id) for lease in leases])
+    _remove(bridge, [port_name(lease.alloc_id) for lease in leases])
     lines = []
     for lease in leases:
         namespace = namespace_of(bridge, lease.alloc_id)
@@ -106,9 +106,7 @@ def _mtu() -> int:
 def disconnect(bridge: Bridge, alloc_ids: Collection[str]) -> None:
     """Remove the links and the namespaces of these allocations, as far as they exist."""
     namespaces = [namespace_of(bridge, each) for each in alloc_ids]
-    lines = [f"netns delete {each.name}" for each in namespaces if is_namespace(each)]
-    _remove_ports(bridge, map(port_name, alloc_ids))
-    programs.ip(lines)
+    _remove(bridge, map(port_name, alloc_ids), namespaces)
     for namespace in namespaces:
         namespace.unlink(missing_ok=True)
 
@@ -124,15 +122,17 @@ def remove_bridge(bridge: Bridge) -> None:
         for each in NAMESPACES.glob(f"{name}-*")
         if port_name(each.name.removeprefix(f"{name}-")) in ports
     ]
-    _remove_ports(bridge, sorted(ports))
+    _remove(bridge, sorted(ports))
     programs.ip([*lines, f"link delete dev {name}"])
 
 
-def _remove_ports(bridge: Bridge, ports: Iterable[str]) -> None:
-    """Remove those of these interfaces that exist."""
-    while ports := list(filter(has_link, ports)):
+def _remove(bridge: Bridge, ports: Iterable[str], namespaces: Collection[Path] = ()) -> None:
+    """Remove these interfaces and namespaces, as far as they exist."""
+    while True:
+        ports = list(filter(has_link, ports))
+        deletions = [f"netns delete {each.name}" for each in namespaces if is_namespace(each)]
         try:
-            programs.ip(unplug(bridge, ports))
+            programs.ip([*unplug(bridge, ports), *deletions])
             return
         except programs.NetworkProblem:
             # the kernel removes the interface of a deleted namespace in the background, which may be just now
