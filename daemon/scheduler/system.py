@@ -37,6 +37,7 @@ from daemon.scheduler.reconcile.decision import NODE_LOST, UPDATED, GroupDecisio
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.pacing import Pacing
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
+from daemon.scheduler.system_backoff import delayed_failures
 
 
 def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
@@ -117,6 +118,7 @@ class _System:
         decision = GroupDecision(group.name)
         missing = self.everywhere.copy()
         destructive = self.judge.judge(group, allocs, targeted, keeping, missing, decision)
+        self._back_off(allocs, missing, decision)
         stuck = stuck_on_lost_nodes(allocs, self.nodes)
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         self._stop(decision.stops)
@@ -136,6 +138,15 @@ class _System:
             destructive_update=sum(not request.canary for request in decision.destructive),
             canary=sum(request.canary for request in decision.destructive),
         )
+
+    def _back_off(self, allocs: list[Allocation], missing: Mask, decision: GroupDecision) -> None:
+        for due_ns, failed in delayed_failures(self.job, allocs, self.input.now_ns, self.input.evaluation.id):
+            row = self.fleet.row_of.get(failed.node_id)
+            if row is not None and missing[row]:
+                missing[row] = False
+                decision.held += 1
+                if not failed.followup_eval_id:
+                    decision.later.append((due_ns, failed))
 
     # -- the deployment ----------------------------------------------------------------------------
 

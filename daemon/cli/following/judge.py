@@ -262,7 +262,7 @@ def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]
 
 
 def _unhealthy_verdict(job: Job, alloc: Allocation) -> Verdict:
-    then = " It will be rescheduled according to the reschedule block." if alloc.followup_eval_id else ""
+    then = " It will be rescheduled after a delay." if alloc.followup_eval_id else ""
     id_ = alloc.id[:8]
     return Verdict(
         Outcome.UNHEALTHY,

@@ -10,8 +10,9 @@ from daemon.model.alloc import AllocHealth, DesiredTransition
 from daemon.model.enums import ClientStatus, Eligibility, EvalStatus, JobType, NodeStatus
 from daemon.model.job import Job
 from daemon.model.node import DeviceInstance, DrainStrategy, Node, NodeDevice
-from daemon.model.policies import Constraint, UpdateStrategy
+from daemon.model.policies import SECOND, Constraint, UpdateStrategy
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
+from daemon.model.tasks import TaskState
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node
 
 
@@ -190,3 +191,27 @@ def test_a_limit_of_two_per_value_is_one_on_each_of_two_nodes() -> None:
     rule = Constraint(operand="distinct_property", l_target="${meta.r}", r_target="2")
     w.run(system(constraints=(rule,)))
     assert len(set(where(w))) == len(where(w)) == 2
+
+
+def fail(world):
+    [alloc] = world.live()
+    ended = {"web": TaskState(failed=True, finished_at_ns=world.now)}
+    world.change(alloc.id, client_status=ClientStatus.FAILED, task_states=ended, modify_time_ns=world.now)
+
+
+def test_allocations_that_keep_failing_are_replaced_with_backoff():
+    world, job = MiniWorld([make_node("a")]), system()
+    world.run(job)
+    delays_s = []
+    for _ in range(8):
+        world.now += SECOND
+        fail(world)
+        for follow_up in world.run(job).new_evals:
+            assert not world.run(job).new_evals and not world.live()
+            delays_s.append((follow_up.wait_until_ns - world.now) // SECOND)
+            world.now = follow_up.wait_until_ns
+            world.run(job, evaluation=follow_up)
+    assert delays_s == [5, 10, 20, 40, 80, 120, 120]
+    fail(world)
+    world.run(msgspec.structs.replace(newer(job), job_modify_index=world.index + 1000))
+    assert where(world) == ["node-a"]
