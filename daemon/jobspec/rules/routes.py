@@ -84,9 +84,31 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
             inner.warn(
                 "", message, "use bridge mode without a port block, and give the service a port number"
             )
+        if route.is_protected and at < _CLAIMS_MAX and (address := _open_address(route, service.routes)):
+            inner.warn(
+                "",
+                f"the service's pages of this route are also reachable without protection, at {address}",
+                "add a route with the same allow and basic_auth for that address",
+            )
         if route.canary_percent and not (group.update and group.update.canary):
             message = "canary_percent has no effect: the group has no canaries"
             inner.warn("canary_percent", message, "set canary in the update block")
+
+
+def _open_address(protected: Route, routes: tuple[Route, ...]) -> str | None:
+    """Where another of a service's routes leads to the protected pages."""
+    if protected.strips_prefix:
+        return None  # the service tells such requests apart by X-Forwarded-Prefix
+    routes = routes[:_CLAIMS_MAX]
+    for other in routes:
+        # a protected route below the other one is the remedy that the warning suggests
+        if other.is_protected or not other.strips_prefix or protected.id.startswith(f"{other.id}/"):
+            continue
+        address = other.id + protected.path.lower().rstrip("/")
+        matching = [route for route in routes if f"{address}/".startswith(f"{route.id}/")]
+        if max(matching, key=lambda route: len(route.id), default=None) is other:
+            return address
+    return None
 
 
 def check_route(route: Route, report: Report) -> None:
