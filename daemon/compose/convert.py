@@ -62,6 +62,7 @@ def convert(
     )
     if edition.job is not None and not edition.job.stop:
         needs.deployed = {task.name: task for group in edition.job.task_groups for task in group.tasks}
+        needs.feature_level = edition.feature_level
     if needs.directory and not needs.directory.startswith("/"):
         forms.refuse(
             project.section("x-encamp")["directory"], "directory must be an absolute path on the node"

@@ -52,6 +52,7 @@ class Edition(NamedTuple):
     #: as in `Deployed`.
     volumes: frozenset[str] = frozenset()
     job: Job | None = None
+    feature_level: int = 0
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -75,7 +76,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             )
         running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
         number = named or running or (NEWEST if level >= SINCE else 1)
-        chosen = Edition(number, number != running and not is_hidden, volumes, job)
+        chosen = Edition(number, number != running and not is_hidden, volumes, job, level)
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'

@@ -19,6 +19,7 @@ from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
+from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.job import Task
 
 #: of all files that are sent with one job.
@@ -46,6 +47,8 @@ class Needs:
     existing: frozenset[str] = frozenset()
     #: the tasks of the deployed job by name; {} if there is none, or it is stopped.
     deployed: dict[str, Task] = field(default_factory=dict, repr=False)
+    #: of the cluster that runs them.
+    feature_level: int = field(default=0, repr=False)
     #: the folder on the node in which relative paths begin; "": none.
     directory: str = ""
     #: relative path -> the volume that holds its data.
@@ -331,8 +334,10 @@ class Storage:
         before = self.needs.deployed.get(self.service.name)
         templates = before.templates if before else ()
         deployed = [template for template in templates if template.destination.startswith("secrets/")]
-        # a changed template would replace the containers of a file that has not changed
-        return deployed[0].rolling if deployed else self.service.replicas > 1
+        if deployed and self.needs.feature_level < BUDGET_SINCE:
+            # older servers would replace the containers for this change
+            return deployed[0].rolling
+        return self.service.replicas > 1
 
 
 def _access(grant: dict[str, Any]) -> dict[str, Any]:

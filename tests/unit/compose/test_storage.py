@@ -6,6 +6,7 @@ from daemon.compose.edition import Deployed
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
+from daemon.jobspec.updates import is_destructive
 from tests.support.compose_projects import one, read, write
 
 
@@ -89,11 +90,11 @@ def test_the_image_of_a_dependency_is_built_first(tmp_path):
     assert [each.image for each in read(tmp_path, text).needs.builds] == ["p-c", "p-a"]
 
 
-@pytest.mark.parametrize(("first", "second", "rolling"), [(3, 1, True), (1, 3, False)])
-def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_path, first, second, rolling):
+@pytest.mark.parametrize(("first", "level", "rolling"), [(2, 4, True), (1, 4, False), (1, 5, True)])
+def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_path, first, level, rolling):
     text = "services: {app: {image: app, scale: %d, secrets: [key]}}\nsecrets: {key: {external: true}}"
     before = read(tmp_path, text % first).job
-    after = read(tmp_path, text % second, lambda *_: Deployed(before, 5)).job
-    for job in (before, after):
-        [template] = job.group("app").tasks[0].templates
-        assert template.rolling is rolling
+    after = read(tmp_path, text % 3, lambda *_: Deployed(before, level)).job
+    [template] = after.group("app").tasks[0].templates
+    assert template.rolling is rolling
+    assert not is_destructive(before, after, "app")
