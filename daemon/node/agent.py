@@ -35,6 +35,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
+from daemon.node.disk.flush import Flusher
 from daemon.node.disk.space import DiskSpace
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.standby import Standby
@@ -285,6 +286,7 @@ class NodeAgent:
             drivers=self._drivers,
             devices=self._devices,
             disk=self._machine.disk,
+            flusher=Flusher(self._machine.disk.sync),
             networks=self._machine.networks,
             mesh=self._use_mesh,
             volumes=self._volumes,

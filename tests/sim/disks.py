@@ -156,7 +156,7 @@ class SimAllocDisk(AllocDisk):
             raise OSError(errno.ENOSPC, "No space left on device", str(layout.root))
         self.directories[layout.root.name] = None
 
-    def sync(self, layout):
+    def sync(self, directory):
         pass
 
     def move_sticky(self, source, target, tasks):

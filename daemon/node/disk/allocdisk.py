@@ -49,10 +49,12 @@ class AllocDisk:
         """Write such a part. Raises OSError, ValueError, DriverError."""
         transfer.write_page(layout, page, parse_ranges(str(self._uids)))
 
-    def sync(self, layout: AllocLayout) -> None:
-        """Wait until the allocation's files are on the disk. Raises OSError."""
-        with Folder.at(layout.root) as root:
-            mounts.sync(root)
+    def sync(self, directory: Path) -> None:
+        """Wait until the directory's file system has everything on its disk. Raises OSError."""
+        # a volume may also be a block device
+        if directory.is_dir():
+            with Folder.at(directory.resolve()) as folder:
+                mounts.sync(folder)
 
     def tear_down(self, layout: AllocLayout) -> None:
         """Unmount everything. The files stay, so that people can read them. Raises OSError."""

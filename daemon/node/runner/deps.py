@@ -18,6 +18,7 @@ from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.allocdisk import AllocDisk
+from daemon.node.disk.flush import Flusher
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.manager import DriverManager
 from daemon.node.network.kinds import AllNetworks
@@ -43,6 +44,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     drivers: DriverManager
     devices: DeviceManager
     disk: AllocDisk
+    flusher: Flusher
     networks: AllNetworks
     #: the node's part of the service mesh, which the first call creates.
     mesh: Callable[[], Mesh]

@@ -45,6 +45,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     policy: RestartPolicy = RestartPolicy()
     #: the task shall run for ever: it also restarts after a successful end.
     on_success: bool = True
+    #: it is a prestart or poststart task of a service. Every replacement runs it again, so it can be repeated.
+    prepares_service: bool = False
     #: "": the driver's default.
     kill_signal: str = ""
     kill_timeout_ns: int = 5_000_000_000
@@ -100,11 +102,15 @@ def role_of(task: Task) -> Role:
             return Role.POSTSTOP
 
 
-def runs_for_ever(job_type: JobType, role: Role) -> bool:
+def runs_for_ever(job: Job, group: TaskGroup, role: Role) -> bool:
     """Whether such a task shall run for ever, and restarts after a successful end."""
     if role in SIDECARS:
         return True
-    return role == Role.MAIN and job_type in (JobType.SERVICE, JobType.SYSTEM)
+    return role == Role.MAIN and _is_service(job, group) and not group.may_complete
+
+
+def _is_service(job: Job, group: TaskGroup) -> bool:
+    return job.type in (JobType.SERVICE, JobType.SYSTEM) and not group.once
 
 
 def _drains_requests(owner: TaskGroup | Task) -> bool:
@@ -130,7 +136,8 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         leader=task.leader,
         waits_for_checks=task.lifecycle is not None and task.lifecycle.wait_for_checks,
         policy=task.restart_policy or group.restart_policy,
-        on_success=runs_for_ever(JobType.BATCH if group.once or group.may_complete else job.type, role),
+        on_success=runs_for_ever(job, group, role),
+        prepares_service=role in (Role.PRESTART, Role.POSTSTART) and _is_service(job, group),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,

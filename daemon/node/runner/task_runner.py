@@ -29,7 +29,8 @@ from daemon.node.runner import last_lines, task_events
 from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, RunPreStop, StopTask, TaskEffect
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext
 from daemon.node.runner.hooks.chain import HookChain
-from daemon.node.runner.specs import Role, role_of
+from daemon.node.runner.output import flush_output
+from daemon.node.runner.specs import role_of, runs_for_ever
 from daemon.node.runner.taskconfig import build, task_id
 from daemon.node.serve.logs import Place
 from plugins.driver import ConfigError, DriverError, ExitResult, TaskNotFound
@@ -260,10 +261,11 @@ class TaskRunner:
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
-        if result.successful and role_of(self.context.task) in (Role.PRESTART, Role.POSTSTART):
-            await self._sync_files()
+        placed = self.context.placed()
+        if result.successful and not runs_for_ever(placed.job, placed.group, role_of(self.context.task)):
+            await flush_output(self.context)
         stderr = "" if result.successful else await self._last_lines()
-        given = self.context.placed().alloc.allocated_resources.tasks.get(self._name)
+        given = placed.alloc.allocated_resources.tasks.get(self._name)
         self._post(
             i.Exited(
                 attempt=attempt,
@@ -275,15 +277,6 @@ class TaskRunner:
                 jitter=self._deps.random_.random(),
             )
         )
-
-    async def _sync_files(self) -> None:
-        """A task that has completed does not run again after a power loss, but the main tasks need its files."""
-        try:
-            await asyncio.to_thread(self._deps.disk.sync, self.context.layout)
-        except OSError as error:
-            self._note(
-                f"The task's files could not be flushed to the disk, and may not survive a power loss: {error}"
-            )
 
     async def _last_lines(self) -> str:
         """The last lines that the attempt wrote to standard error; "" if the job forbids reporting them, or if its

@@ -1,4 +1,4 @@
-"""What is prepared only once for an allocation is on the disk before its main task starts."""
+"""What is done only once for an allocation is on the disk before it counts as done."""
 
 import shutil
 
@@ -6,6 +6,9 @@ import pytest
 
 from daemon.config.settings import ArtifactSettings
 from daemon.model.artifact import Artifact
+from daemon.model.enums import JobType
+from daemon.model.job import VolumeMount, VolumeRequest
+from daemon.model.node import HostVolume
 from daemon.model.policies import Lifecycle
 from tests.support.disks import disk
 from tests.support.nodekit import Server, make_job, make_task, running, until
@@ -42,3 +45,29 @@ async def test_an_artifact_survives_with_the_record_of_its_download(tmp_path):
         )
     assert (root / "web/local/seed").read_text() == "rows"
     assert (root / "web/private/artifacts").read_text() != ""
+
+
+async def test_the_files_logs_and_volumes_of_a_completed_batch_job_survive(tmp_path):
+    script = "echo result | tee $NOMAD_ALLOC_DIR/file data/file"
+    task = make_task(
+        driver="raw_exec",
+        config={"command": "/bin/sh", "args": ["-c", script]},
+        volume_mounts=(VolumeMount(volume="data", destination="data"),),
+    )
+    job = make_job(task, type=JobType.BATCH, volumes={"data": VolumeRequest(name="data", source="data")})
+    server = Server()
+    with disk(tmp_path / "first", 400) as first, disk(tmp_path / "second", 50) as second:
+        settings = {
+            "alloc_dir": str(first.place / "alloc"),
+            "host_volumes": {"data": HostVolume(name="data", path=str(second.place))},
+        }
+        async with running(tmp_path / "node", server, raw_exec=True, **settings):
+            alloc = server.place(job)
+            await server.status(alloc, "complete")
+            first.lose_power()
+            second.lose_power()
+        first.replug()
+        second.replug()
+        shared = first.place / "alloc" / alloc / "alloc"
+        for path in (shared / "file", shared / "logs/web.stdout.0", second.place / "file"):
+            assert path.read_text() == "result\n"

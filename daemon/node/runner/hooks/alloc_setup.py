@@ -117,7 +117,7 @@ class AllocSetupHook:
                 disk.move_sticky(source, self._layout, tuple(each.name for each in dirs))
             disk.remove(self._layout.incoming)
             # the data is not fetched again after a power loss
-            disk.sync(self._layout)
+            disk.sync(self._layout.root)
 
     async def tear_down(self, placed: Placed) -> None:
         """Remove mounts, the network, and partly migrated data. Failures are logged."""

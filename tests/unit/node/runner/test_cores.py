@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, TaskStateName
+from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import InvariantBroken
-from daemon.model.policies import SECOND, RestartPolicy
+from daemon.model.policies import SECOND, Lifecycle, RestartPolicy
 from daemon.model.tasks import EventType
 from daemon.node.runner import inputs as i
 from daemon.node.runner.alloc_core import AllocCore
@@ -551,6 +551,17 @@ def test_a_service_that_a_power_cut_ended_has_not_failed(rebooted, for_ever, res
     core.step(i.Exited(attempt=1, result=result, rebooted=rebooted), 0)
     assert core.record.window.count == failures
     assert (Launch in kinds(core.step(i.Destroyed(attempt=1), 0))) == (not failures)
+
+
+@pytest.mark.parametrize("hook", ["prestart", "poststart"])
+@pytest.mark.parametrize(("type_", "runs_again"), [("service", True), ("system", True), ("batch", False)])
+def test_a_lifecycle_task_of_a_service_runs_again_after_a_power_cut(hook, type_, runs_again):
+    task = make_task(lifecycle=Lifecycle(hook=hook))
+    job = make_job(task, type=JobType(type_), restart_policy=RestartPolicy(attempts=0))
+    spec = task_spec(job, job.task_groups[0], task, max_kill_timeout_ns=None)
+    core = TaskCore(spec, TaskRecord(phase=Phase.RUNNING, attempt=1, handle=handle("web", 1)))
+    core.step(i.Exited(attempt=1, result=ExitResult(error="unknown"), rebooted=True), 0)
+    assert (Launch in kinds(core.step(i.Destroyed(attempt=1), 0))) == runs_again
 
 
 def test_illegal_moves_raise_and_late_answers_do_not():
