@@ -68,7 +68,7 @@ class Budget:
         """The least available first. Equal ones keep their order."""
         return sorted(candidates, key=lambda alloc: _RANK[self.status(alloc) or Availability.FAILING])
 
-    def take(
+    def reserve(
         self, candidates: Iterable[Allocation], max_parallel: int, *, awaits_starts: bool = False
     ) -> list[Allocation]:
         """Choose the candidates that may stop now, at most `max_parallel`. From then on they count as stopping.

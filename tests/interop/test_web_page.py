@@ -203,6 +203,25 @@ def test_a_job_is_scaled_restarted_reverted_stopped_and_started(agent, page):
     shows(page, "index", "[role=alert]")
 
 
+def test_a_restart_does_not_wait_for_a_sidecar_that_it_spares(agent, page):
+    sidecar = """task "shipper" {
+      driver = "raw_exec"
+      lifecycle {
+        hook    = "prestart"
+        sidecar = true
+      }
+      config {
+        command = "/bin/sleep"
+        args    = ["600"]
+      }
+    }"""
+    agent.run("job", "run", agent.job(job("web", group=f"count = 2\n{sidecar}")))
+    page.goto(agent.run("ui", "-show-url", "web").stdout.strip())
+    confirm(page, "Restart")
+    states = [alloc["TaskStates"] for alloc in agent.running("web")]
+    assert [(tasks["server"]["Restarts"], tasks["shipper"]["Restarts"]) for tasks in states] == [(1, 0)] * 2
+
+
 def test_a_long_log_opens_at_its_end_and_stays_where_the_reader_has_scrolled(agent, page, tmp_path):
     script = f"seq 300; while :; do [ -e {tmp_path}/go ] && echo more; sleep 0.2; done"
     agent.run("job", "run", agent.job(job("web", script)))

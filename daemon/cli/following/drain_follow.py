@@ -39,7 +39,7 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
         follower.say([Line(each, info=True) for each in moves.news(found)])
         if not watch.drained:
             services = (alloc for alloc in allocs if alloc.job_type == "service" and not alloc.terminal)
-            follower.say_budget_waits((alloc.namespace, alloc.job_id) for alloc in services)
+            follower.report_budget_waits((alloc.namespace, alloc.job_id) for alloc in services)
             continue
         id_ = short(node.id, verbose)
         if not watch.outcome:

@@ -173,7 +173,7 @@ class Follower:
         self.say(Line(clean(f'Group "{group}" waits: {reason}')) for group, reason in news)
         return groups
 
-    def say_budget_waits(self, jobs: Iterable[tuple[str, str]]) -> None:
+    def report_budget_waits(self, jobs: Iterable[tuple[str, str]]) -> None:
         """From time to time, say what has begun to wait for the budget of these jobs: (namespace, id)."""
         if time.monotonic() < self._budget_due_s:
             return
@@ -217,7 +217,7 @@ class Follower:
                 judge.job = scaled if scaled.version == version else judge.job
             news, ended = deployment.step(row, self.allocs)
             self._dependencies(job)
-            self.say_budget_waits([(self._namespace, job.id)])
+            self.report_budget_waits([(self._namespace, job.id)])
             ruled = deployment.ruled(row)
             lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=ruled, waiting=self._waiting)
             self.say([*news, *lines, *self._poll(checks)])

@@ -23,7 +23,7 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.node import Node
-from daemon.model.volume import BACKUP, MOVE, DynamicVolume
+from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step
 
 #: how long the servers may be unreachable, as during an election.
 _OUTAGE_S = 60.0
@@ -80,9 +80,9 @@ class DrainMoves:
             ]:
                 if not volume.copy_of and (volume.node_id == node.id or volume.id in self._said):
                     text = self._text(volume, self._began_ns, has_ended=node.drain_strategy is None)
-                    if text != self._said.get(volume.id, "") or (
-                        volume.step and time.monotonic() > self._due_s
-                    ):
+                    has_progress = volume.step and volume.step != Step.WAIT
+                    is_due = has_progress and time.monotonic() > self._due_s
+                    if is_due or text != self._said.get(volume.id, ""):
                         self._due_s = time.monotonic() + 10
                         found = self._session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace)
                         yield clean(f'Volume "{volume.name}": {text or "waiting"} {amount(found)}'.strip())

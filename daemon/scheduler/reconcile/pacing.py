@@ -64,7 +64,7 @@ class Pacing:
         wanted = budget.ordered(outdated)[:limit]
         if self._group.update is not None and self._group.update.order == START_FIRST:
             return wanted
-        chosen = self._take(budget, wanted, self._max_parallel)
+        chosen = self._reserve(budget, wanted, self._max_parallel)
         if len(chosen) < len(wanted):
             self.hold(Disruption.DEPLOYMENT)
         return chosen
@@ -82,7 +82,7 @@ class Pacing:
         if self._updates is None:
             return []
         failing = [alloc for alloc in allocs if self.status(alloc) is Availability.FAILING]
-        return self._updates.take(failing, self._max_parallel, awaits_starts=True)
+        return self._updates.reserve(failing, self._max_parallel, awaits_starts=True)
 
     def may_retire(self, alloc: Allocation) -> bool:
         """Whether an instance may stop whose successor runs already. If so, it no longer counts."""
@@ -102,10 +102,10 @@ class Pacing:
         rules = migrate_rules(self._group)
         if self._moves is None or rules.order == START_FIRST:
             return marked
-        return self._take(self._moves, marked, max(1, rules.max_parallel))
+        return self._reserve(self._moves, marked, max(1, rules.max_parallel))
 
-    def _take(self, budget: Budget, candidates: list[Allocation], max_parallel: int) -> list[Allocation]:
-        chosen = budget.take(candidates, max_parallel)
+    def _reserve(self, budget: Budget, candidates: list[Allocation], max_parallel: int) -> list[Allocation]:
+        chosen = budget.reserve(candidates, max_parallel)
         for view in filter(None, (self._updates, self._moves)):
             for alloc in chosen:
                 view.set_status(alloc, Availability.STOPPING)

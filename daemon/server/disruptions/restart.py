@@ -117,7 +117,7 @@ class Restart:
 
     def _choose(self, budget: Budget, wanted: list[Allocation], size: int) -> list[tuple[Allocation, Member]]:
         failing = {alloc.id for alloc in wanted if budget.status(alloc) is Availability.FAILING}
-        chosen = wanted if self.request.batch_size == ALL_AT_ONCE else budget.take(wanted, size)
+        chosen = wanted if self.request.batch_size == ALL_AT_ONCE else budget.reserve(wanted, size)
         if len(chosen) < len(wanted) and budget.counts[Availability.SETTLING]:
             return []  # in a moment, the budget allows a larger batch
         members = []

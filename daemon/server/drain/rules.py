@@ -203,7 +203,7 @@ def _pace(budget: Budget, job: Job, group: TaskGroup, drainable: list[Allocation
         # such a move leaves no gap
         chosen = budget.ordered(unmarked)[: max(0, rules.max_parallel - len(marked))]
     else:
-        chosen = budget.take([*marked, *unmarked], rules.max_parallel, awaits_starts=True)
+        chosen = budget.reserve([*marked, *unmarked], rules.max_parallel, awaits_starts=True)
         if not chosen and rules.max_parallel:
             result.waiting.append((job.key, group.name))
     for alloc in chosen:

@@ -86,7 +86,9 @@ def blocking_groups(
         if is_overdue:
             is_allowed = not absent
         else:
-            is_allowed = len(absent) < max_parallel and len(budget.take(allocs, max_parallel)) == len(allocs)
+            is_allowed = len(absent) < max_parallel and len(budget.reserve(allocs, max_parallel)) == len(
+                allocs
+            )
         if not is_allowed:
             blocking.append((key, name))
     return blocking

@@ -27,7 +27,7 @@ def taken(budget, indexes, max_parallel, **options):
     candidates = [
         Allocation(id=str(index), name="", job_id="", task_group="", node_id="") for index in indexes
     ]
-    return [int(alloc.id) for alloc in budget.take(candidates, max_parallel, **options)]
+    return [int(alloc.id) for alloc in budget.reserve(candidates, max_parallel, **options)]
 
 
 @pytest.mark.parametrize(
