@@ -52,7 +52,7 @@ class AllocDisk:
     def sync(self, directory: Path) -> None:
         """Wait until the directory's file system has everything on its disk. Raises OSError."""
         # a volume may also be a block device
-        if directory.is_dir():
+        if directory.is_dir():  # path: the agent or the operator has chosen it
             with Folder.at(directory.resolve()) as folder:
                 mounts.sync(folder)
 
