@@ -75,6 +75,8 @@ class Engine:
         )
         self.read_index = ReadIndex(core, self.applier, self.kick)
         self.lag = Lag()
+        self._stored_at_start = core.last_index
+        self._has_replayed = False
         self.fault: EncampError | None = None
         #: the error with which writes are refused while the disk is full.
         self.full: StoreFull | None = None
@@ -101,6 +103,17 @@ class Engine:
         self._staged: Installed | None = None
         #: the server of the last warning, and the time until which it is not repeated.
         self._quiet_until_s: dict[str, float] = {}
+
+    @property
+    def has_replayed(self) -> bool:
+        """Whether the state is as new as this server's start. Until then, it passes through the cluster's past."""
+        core = self.core
+        # a new leader knows the commit index only when an entry of its own term is committed
+        if not self._has_replayed and core.leader and self.applier.term == core.term:
+            # a leader may have truncated the end of the stored log
+            stored = min(self._stored_at_start, core.last_index)
+            self._has_replayed = self.applier.state.log_index >= max(stored, self.lag.first_heard)
+        return self._has_replayed
 
     def start(self) -> None:
         self._scope.spawn(self.disk.run(), "disk")

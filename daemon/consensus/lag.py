@@ -19,12 +19,15 @@ class Lag:
     def __init__(self) -> None:
         self._now = 0
         self._heard = 0
+        #: the first commit index that was heard since this server started.
+        self.first_heard = 0
         #: (tick, commit index), oldest first.
         self._pending: deque[tuple[int, int]] = deque()
 
     def heard(self, commit_index: int) -> None:
         """The leader has committed this entry."""
         self._heard = max(self._heard, commit_index)
+        self.first_heard = self.first_heard or commit_index
 
     def tick(self, applied_index: int) -> None:
         """One tick has passed, and the state contains this entry."""

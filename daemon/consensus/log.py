@@ -132,6 +132,11 @@ class Log:
         return core is not None and bool(core.leader) and 0 < core.commit_index <= self.state.log_index
 
     @property
+    def has_replayed(self) -> bool:
+        """Whether the state has caught up since the start, at which it is only that of the last snapshot."""
+        return self.membership.engine is not None and self.membership.engine.has_replayed
+
+    @property
     def term(self) -> int:
         return self.membership.engine.core.term if self.membership.engine is not None else 0
 

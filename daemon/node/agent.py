@@ -375,6 +375,9 @@ class NodeAgent:
 
     def _on_heartbeat(self, answer: NodeHeartbeatResponse) -> None:
         self._servers.heard(answer.servers)
+        if not self.ready.is_set():
+            # an older state would lack allocations that run here, and list some that have ended long ago
+            self._watch.state_index = answer.index
         if answer.report_interval_ns > 0:
             self._reporter.interval_s = answer.report_interval_ns / 1e9
         if answer.report_all:
@@ -409,9 +412,10 @@ class NodeAgent:
         if kill_tasks and self._has_parts:
             await self._allocations.end_tasks()
         await self._loops.close()
-        leaves_tasks = not kill_tasks and any(not each.done.is_set() for each in self.runners.values())
+        has_work = self.ingress is not None or any(not each.done.is_set() for each in self.runners.values())
         if (
-            leaves_tasks
+            has_work
+            and not kill_tasks
             and not self._reporter.is_mute
             and not await in_thread(self._machine.is_shutting_down)
         ):

@@ -3,7 +3,7 @@
 One place decides for all requests, before any handler sees them. Writes go to the leader. Reads do, too, unless the
 caller accepts a stale answer; the leader checks that it still leads before it reads. A node's requests about its own
 work are answered by the server that the node is connected to. That server first waits until it knows at least as much
-as the node, and stops answering them while it lags behind the log (server/routing/follower_lag.py).
+as the node, and does not answer them while it replays or lags behind the log (server/routing/follower_lag.py).
 
 A request that no leader has received is tried again for a few seconds, so that an election is a pause and not an error.
 A write that may have taken effect is tried again, too, because it has an identity by which the cluster recognizes a
@@ -159,6 +159,8 @@ class LeaderRouter:
         if has_leader and self.lagging.is_lagging and _must_be_current(operation):
             if caller.role is Role.NODE and not caller.is_forwarded:
                 self.lagging.refuse_once(caller.node_id)
+            return False
+        if has_leader and _must_be_current(operation) and not self._log.has_replayed:
             return False
         if operation.kind is Kind.LOCAL_READ:
             return has_leader
