@@ -12,6 +12,7 @@ from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput
+from daemon.model.route_changes import successor_groups
 from daemon.state.state import State
 
 
@@ -26,15 +27,21 @@ def with_availability(state: State, item: EvalInput) -> EvalInput:
     for alloc in item.allocs:
         if not alloc.server_terminal:
             by_group[alloc.task_group].append(alloc)
-    removed = [group for old in item.old_jobs for group in old.task_groups if job.group(group.name) is None]
-    removed = [group for group in removed if group.routed and group.name in by_group]
+    handing_over = [
+        group
+        for old in item.old_jobs
+        for group in old.task_groups
+        if group.name in by_group and successor_groups(old, group.name, job)
+    ]
+    groups = {group.name: group for group in job.task_groups}
+    groups |= {group.name: group for group in handing_over if job.running_group(group.name) is None}
     for_updates = {}
     for_moves = {}
-    for group in (*job.task_groups, *removed):
+    for group in groups.values():
         allocs = by_group[group.name]
         if group.once:
             continue
-        if removed or _is_changing(job, group, allocs):
+        if handing_over or _is_changing(job, group, allocs):
             for_updates[group.name] = Assessor(state, job, group, Purpose.UPDATE, item.now_ns).of_group(
                 allocs
             )

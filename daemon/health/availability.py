@@ -52,6 +52,9 @@ class Assessor:
         if purpose is Purpose.MOVE and group.migrate is not None:
             self._rules = group.migrate
             self._reads_checks = group.migrate.health_check == "checks"
+        # whatever `health_check` says, routes send requests only to instances that pass
+        self._is_routed = bool(group.routed)
+        self._reads_checks |= self._is_routed
         self._grants = state.grants(job.key)
         self._restarted = state.restarted(job.key)
         #: job version -> whether checks count for its allocations.
@@ -73,7 +76,17 @@ class Assessor:
         if is_system:
             # nothing can replace an instance on a silent node
             wanted = sum(status is not Availability.SUSPECTED for status in instances.values())
-        return GroupAvailability(wanted=wanted, instances=instances)
+        absent_ingress = self._restarting_ingress() if self._is_routed else ""
+        if absent_ingress:
+            instances |= {
+                key: Availability.SETTLING for key, status in instances.items() if status.is_serving
+            }
+        return GroupAvailability(wanted=wanted, instances=instances, absent_ingress=absent_ingress)
+
+    def _restarting_ingress(self) -> str:
+        """The name of an ingress node whose proxy keeps its last instances, because its agent is restarting."""
+        nodes = filter(None, map(self._state.node, self._state.routes.settings.approved))
+        return min((node.name for node in nodes if node.restart is not None and not node.lost), default="")
 
     def of(self, alloc: Allocation) -> Availability:
         """The availability of an allocation that is not terminal."""
@@ -134,7 +147,7 @@ class Assessor:
         if verdict is not None and verdict.healthy is not None and verdict.timestamp_ns >= started_ns:
             return False
         services = self._state.services.of_alloc(alloc.id)
-        return not any(service.pass_time_ns and not self._passes(alloc, service) for service in services)
+        return not any(service.pass_time_ns and not self.passes(alloc, service) for service in services)
 
     def _passing_since_ns(self, alloc: Allocation) -> int | None:
         """Since when its checks pass; None: they do not; 0: it has none, or the time is not recorded."""
@@ -143,11 +156,12 @@ class Assessor:
         if not self._is_checked[alloc.job_version]:
             return 0
         services = self._state.services.of_alloc(alloc.id)
-        if not services or not all(self._passes(alloc, service) for service in services):
+        if not services or not all(self.passes(alloc, service) for service in services):
             return None
         return max(service.pass_time_ns for service in services)
 
-    def _passes(self, alloc: Allocation, service: ServiceInstance) -> bool:
+    def passes(self, alloc: Allocation, service: ServiceInstance) -> bool:
+        """Whether the status of one of the allocation's services is good enough."""
         if service.status in (Health.PASSING, Health.UNCHECKED):
             return True
         settings = self._on_update(alloc, service)

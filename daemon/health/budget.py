@@ -36,6 +36,7 @@ class Budget:
 
     def __init__(self, group: GroupAvailability) -> None:
         self.wanted = group.wanted
+        self.absent_ingress = group.absent_ingress
         self._instances = dict(group.instances)
         self.counts = Counter(self._instances.values())
 
@@ -101,6 +102,10 @@ class Budget:
 
     def __str__(self) -> str:
         """For example: `2 of 3 instances are available (1 failing)`."""
+        if self.absent_ingress:
+            return (
+                f"the agent of ingress node {self.absent_ingress} is restarting, and cannot update its routes"
+            )
         gaps = [f"{self.counts[status]} {word}" for status, word in _WORDS.items() if self.counts[status]]
         if (missing := self.wanted - len(self._instances)) > 0:
             gaps.append(f"{missing} missing")

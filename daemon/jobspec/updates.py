@@ -15,7 +15,9 @@ from msgspec.structs import replace
 
 from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
+from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.policies import START_FIRST
 
 
 def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
@@ -35,8 +37,37 @@ def _is_changed(old_job: Job | None, new_job: Job, group_name: str) -> bool:
         or _facts(tables.JOB, old_job) != _facts(tables.JOB, new_job)
         or _facts(tables.GROUP, old) != _facts(tables.GROUP, new)
         or _service_facts(old) != _service_facts(new)
+        or (_has_no_spare(new_job, new) and changes_checks(old_job, new_job, group_name))
         or any(replaces_task(old_job, new_job, group_name, task.name) for task in new.tasks)
     )
+
+
+def changes_checks(old_job: Job | None, new_job: Job, group_name: str) -> bool:
+    """Whether the group gets a check that its running allocations may fail, or has one aimed at another address."""
+    old = old_job.group(group_name) if old_job else None
+    new = new_job.group(group_name)
+    if old is None or new is None:
+        return False
+    before = _checks(old)
+    return any(check not in before for check in _checks(new))
+
+
+def _checks(group: TaskGroup) -> list[tuple[Any, ...]]:
+    owners: list[TaskGroup | Task] = [group, *group.tasks]
+    return [
+        (owner.name, service.port_label, service.address, replace(check, name="", interval_ns=0))
+        for owner in owners
+        for service in owner.services
+        for check in service.checks
+    ]
+
+
+def _has_no_spare(job: Job, group: TaskGroup) -> bool:
+    """Whether all instances are updated at once, so that the group relies on additional ones to stay available."""
+    rules = group.update
+    if rules is None or job.type is not JobType.SERVICE:
+        return False
+    return rules.max_parallel >= group.count and (rules.canary > 0 or rules.order == START_FIRST)
 
 
 def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:

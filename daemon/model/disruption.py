@@ -48,6 +48,8 @@ class GroupAvailability(Wire, frozen=True, kw_only=True):
 
     wanted: int
     instances: dict[str, Availability]
+    #: an ingress node that would not learn of a stop now. Meanwhile, no instance is more than settling.
+    absent_ingress: str = ""
 
 
 class Grant(Wire, frozen=True, kw_only=True):

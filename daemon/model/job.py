@@ -423,6 +423,11 @@ class Job(Wire, frozen=True, kw_only=True):
         """Whether a host volume may serve a request of the type `csi`. `name` may end with an allocation's number."""
         return not {name, name.rpartition("[")[0]} & {*self.denied_host_volumes}
 
+    def running_group(self, name: str) -> "TaskGroup | None":
+        """The group, unless it was removed or has a count of 0."""
+        group = self.group(name)
+        return group if group is not None and group.count else None
+
     def group(self, name: str) -> TaskGroup | None:
         if len(self.task_groups) > _FEW:
             return _by_name(_Groups(self.task_groups)).get(name)

@@ -47,7 +47,7 @@ class RouteChanges:
         successor = self.successor(old)
         if successor is None:
             # without the route, its requests would reach the old instances unprotected
-            is_exposed = old.route.is_protected and _covering(self.new, old.route) is not None
+            is_exposed = old.route.is_protected and covering_claim(self.new, old.route) is not None
             return [old.route] if is_exposed else []
         routes = [with_protection(old.route, preferred=successor.route)]
         for new in self._added:
@@ -59,10 +59,11 @@ class RouteChanges:
 
     def covering(self, route: Route) -> Claim | None:
         """The old route that had the requests of a route that is new."""
-        return None if route.id in self.old else _covering(self.old, route)
+        return None if route.id in self.old else covering_claim(self.old, route)
 
 
-def _covering(claims: dict[str, Claim], route: Route) -> Claim | None:
+def covering_claim(claims: dict[str, Claim], route: Route) -> Claim | None:
+    """The claim that would get the requests of the route without it. `claims`: by the id of their route."""
     above = [claim for route_id, claim in claims.items() if route.id.startswith(f"{route_id}/")]
     return max(above, key=lambda claim: len(claim.route.path), default=None)
 
@@ -80,11 +81,28 @@ def with_former_protection(route: Route, former: Route) -> Route:
 
 
 def successor_groups(old: Job, name: str, new: Job) -> list[TaskGroup]:
-    """The groups that take over routes of an old group."""
+    """The other groups that take over routes of an old group."""
+    before = old.group(name)
+    if before is None or not before.routed:
+        return []
     changes = RouteChanges(old, new)
     successors = (changes.successor(claim) for claim in changes.old.values() if claim.group == name)
-    names = {claim.group for claim in successors if claim is not None}
+    names = {claim.group for claim in successors if claim is not None} - {name}
     return [group for group in new.task_groups if group.name in names]
+
+
+def handover_obstacle(old: Job, group: TaskGroup, new: Job) -> str:
+    """Why an old group cannot serve its routes until their new groups do; "" if it can."""
+    successors = successor_groups(old, group.name, new)
+    for successor in successors:
+        # they could wait for each other
+        if successor_groups(old, successor.name, new):
+            return f'group "{successor.name}" passes routes on as well'
+    shared = shared_resource(group, successors)
+    remaining = new.running_group(group.name)
+    if remaining is not None and shared_resource(remaining, successors) == shared:
+        return ""  # the new version runs them side by side too
+    return shared and f"both use {shared}"
 
 
 def shared_resource(group: TaskGroup, others: Iterable[TaskGroup]) -> str:

@@ -62,14 +62,17 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         if input_.evaluation.annotate_plan:
             outcome.annotations[decision.name] = _annotation(decision)
     for decision in decisions:
-        group = input_.job.group(decision.name) if input_.job else None
-        if placer is None or group is None or input_.job is None:
+        if placer is None or input_.job is None:
+            continue
+        group = input_.job.group(decision.name)
+        if group is not None or decision.placements:
+            outcome.queued[decision.name] = 0
+        for each in _place_older(placer, decision):
+            outcome.add(decision.name, each)
+        if group is None:
             continue
         member = deployments.member(group.name, new_id)
         outcome.in_place.extend(in_place(input_.job, alloc, member) for alloc in decision.in_place)
-        outcome.queued[group.name] = 0
-        for each in _place_older(placer, decision):
-            outcome.add(group.name, each)
         placer.plan.deployment_id = member
         placed = placer.place(group, decision)
         outcome.add(group.name, placed)

@@ -14,6 +14,7 @@ import numpy as np
 from daemon.fleet.columns import Mask, true_rows
 from daemon.fleet.deltas import DISK_FULL
 from daemon.fleet.fleet import Fleet
+from daemon.jobspec.updates import changes_checks
 from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.enums import ClientStatus, JobType
@@ -173,12 +174,18 @@ class _System:
         budget = wanted
         if deployment.open:
             budget = deployment.budget(held, self.job.job_modify_index, len(destructive))
+        pacing = Pacing(self.input, group, decision)
         decision.destructive = [
             Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
-            for alloc in Pacing(self.input, group, decision).updates(destructive, budget)
+            for alloc in pacing.updates(destructive, budget)
         ]
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting
+        rechecked = {
+            number for number, old in self.versions.items() if changes_checks(old, self.job, group.name)
+        }
+        with_new_checks = [alloc for alloc in decision.in_place if alloc.job_version in rechecked]
+        pacing.limit_in_place(with_new_checks, budget - len(decision.destructive))
 
     def _placer_of_missing(self, group: TaskGroup, deployment: DeploymentLimits) -> tuple[Placer, TaskGroup]:
         """While canaries run, nodes without an allocation get one of the previous version."""
@@ -205,6 +212,7 @@ class _System:
         placed: Placed,
     ) -> None:
         deployment = self.deployments.group(group)
+        outdated = len(destructive) + len(decision.in_place)
         self._roll(group, deployment, decision, destructive)
         view = self.placer.view(group, self.everywhere)
         metric = build_metric(view, with_scores=False)
@@ -213,17 +221,13 @@ class _System:
         changing = self.placer.at(group, view.ranker, metric, placed)
         if not self.only:
             new = int((view.ranker.left[rows] > 0).sum())
-            total = (
-                len(destructive)
-                + len(decision.in_place)
-                + (changing.quota.fitting(new) if changing.quota else new)
-            )
+            total = outdated + (changing.quota.fitting(new) if changing.quota else new)
             self.deployments.begin(
                 group.name,
                 deployment,
                 total,
                 ran=any(alloc.job_spec_index == self.job.job_modify_index for alloc in self.input.allocs),
-                changing=bool(destructive or decision.in_place),
+                changing=outdated > 0,
             )
         member = self.placer.plan.deployment_id = self.deployments.member(group.name, self.new_id)
         self.outcome.in_place.extend(in_place(self.job, alloc, member) for alloc in decision.in_place)

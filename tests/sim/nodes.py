@@ -26,6 +26,9 @@ from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
 from tests.sim.tasks import SimDriver
 
+#: a check with this path reports a refused connection as a warning, like a Compose healthcheck.
+ONLY_WARNS = "/only-warns"
+
 
 class Probe(Fingerprinter):
     """What a simulated machine has."""
@@ -115,7 +118,7 @@ class SimProber:
         if any(task.hangs for task in tasks):
             return Result(good=False, output="timed out")
         if not any(task.responds for task in tasks):
-            return Result(good=False, output="connection refused")
+            return Result(good=False, output="connection refused", warns=probe.path == ONLY_WARNS)
         if probe.path in self._machine.world.broken_paths:
             return Result(good=False, code=503)
         return Result(good=True, code=200)

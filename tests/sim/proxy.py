@@ -65,4 +65,5 @@ class SimProxy:
                 self._world.violated(f"{host} leads to {upstream}, where nothing has ever listened")
             elif not upstream.is_canary:
                 tasks.append(task)
-        return tasks
+        # ingress nodes probe the machines, and avoid those that are silent
+        return [task for task in tasks if not task.machine.was_rebooted] or tasks

@@ -396,3 +396,45 @@ async def test_an_unmet_spread_is_reported_until_it_is_repaired(user):
     await asyncio.sleep(20)
     assert len({task.machine for task in user.reached()}) == 3
     assert (await user.why()).notes == ()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("operation", [deploy, drain])
+@story(replace(SHOP, health_check="task_states"))
+async def test_the_checks_of_a_routed_group_count_although_its_deployment_ignores_them(user, operation):
+    await operation(user)
+    assert user.fewest == 2
+
+
+@pytest.mark.thorough
+@story(QUICK)
+async def test_a_canary_that_has_begun_to_fail_is_not_promoted(user):
+    stable = user.tasks
+    await user.deploy(QUICK, canaries=1)
+    await asyncio.sleep(20)
+    [canary] = set(user.tasks) - set(stable)
+    await user.hang(canary)
+    deployment = await user.latest_deployment(QUICK)
+    request = api.DeploymentPromoteRequest(deployment_id=deployment.id, all=True)
+    with pytest.raises(Refused, match="no longer healthy"):
+        await user.call(api.DEPLOYMENT_PROMOTE, request)
+    canary.resume()
+    await asyncio.sleep(5)
+    await user.call(api.DEPLOYMENT_PROMOTE, request)
+    await user.until_deployed()
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("operation", [deploy, start_first, restart, rename_group])
+@story(QUICK)
+async def test_planned_work_waits_for_an_ingress_node_whose_agent_restarts(user, operation):
+    before = user.tasks
+    ingress = user.cluster.nodes[0]
+    ingress.machine.terminate()
+    await asyncio.sleep(2)
+    running = asyncio.ensure_future(operation(user))
+    await asyncio.sleep(40)
+    assert all(task.responds for task in before)
+    assert (await user.why()).waits
+    user.world.later(0, ingress.boot)
+    await running

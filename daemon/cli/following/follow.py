@@ -262,6 +262,7 @@ class Follower:
                 )
             lines, verdict = watch.step(row)
             self.say([*lines, *watch.progress(row)])
+            self.report_budget_waits([(row.namespace, row.job_id)])
             if verdict is None and not row.active:
                 text = f'Job "{row.job_id}": version {row.job_version} is deployed'
                 verdict = Verdict(Outcome.HEALTHY, text)

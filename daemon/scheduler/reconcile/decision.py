@@ -65,7 +65,7 @@ class GroupDecision(msgspec.Struct):
     unasked: list[tuple[int, Allocation]] = []
     ignored: int = 0
     migrated: int = 0
-    #: destructive updates that wait for the health of others.
+    #: updates that wait for the health of others.
     waiting: int = 0
     #: placements that the deployment holds back.
     held: int = 0
@@ -83,6 +83,14 @@ class GroupDecision(msgspec.Struct):
         self.is_gated = bool(self.placements)
         self.held += self.placements
         self.destructive, self.replacements, self.fresh, self.canaries = [], [], [], []
+
+    def postpone_in_place(self, alloc_ids: set[str]) -> None:
+        """Leave these allocations to a later pass."""
+        now = [alloc for alloc in self.in_place if alloc.id not in alloc_ids]
+        postponed = len(self.in_place) - len(now)
+        self.waiting += postponed
+        self.ignored += postponed
+        self.in_place = now
 
     @property
     def settled(self) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from daemon.jobspec.updates import is_destructive
+from daemon.jobspec.updates import changes_checks, is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
@@ -30,6 +30,8 @@ class JobFacts:
     failures: Failures = field(init=False)
     #: (version, group) -> whether the newest spec can only be applied by replacing allocations of that version.
     _destructive: dict[tuple[int, str], bool] = field(default_factory=dict)
+    #: the same for `changes_checks`.
+    _rechecked: dict[tuple[int, str], bool] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.versions: dict[int, Job] = {job.version: job for job in (*self.input.old_jobs, self.job)}
@@ -54,6 +56,14 @@ class JobFacts:
             old = self.versions.get(alloc.job_version)
             self._destructive[key] = is_destructive(old, self.job, alloc.task_group)
         return self._destructive[key]
+
+    def gets_new_checks(self, alloc: Allocation) -> bool:
+        """True when even an update in place could make the allocation unavailable."""
+        key = (alloc.job_version, alloc.task_group)
+        if key not in self._rechecked:
+            old = self.versions.get(alloc.job_version)
+            self._rechecked[key] = changes_checks(old, self.job, alloc.task_group)
+        return self._rechecked[key]
 
     def begins_anew(self, alloc: Allocation) -> bool:
         """True when it failed or was unhealthy in a deployment that is retried, and its node can be reached."""

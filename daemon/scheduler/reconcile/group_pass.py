@@ -2,8 +2,8 @@
 
 Theory: the order of the steps is fixed: sort into sets; split the failed ones; stop the surplus; compare with the
 newest spec; add canaries; fill up to the count; let the deployment say how many updates may begin. The deployment
-limits the rate of destructive updates only, not of placements. Canaries do not count towards the group's count until
-they are promoted, and until then the other allocations stay as they are.
+limits the rate of destructive updates and of changed checks, not of placements. Canaries do not count towards the
+group's count until they are promoted, and until then the other allocations stay as they are.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from daemon.scheduler.reconcile.decision import (
 from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
+from daemon.scheduler.reconcile.handover import Handover
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.surplus import stop_surplus
@@ -48,6 +49,7 @@ class GroupPass(GroupFacts):
         super().__init__(job, group, job.deployments.group(group), Sets(), GroupDecision(group.name))
         self.allocs = allocs
         self.ended = Ended()
+        self.handover = Handover(job)
 
     def run(self) -> GroupDecision:
         """What must change in the group."""
@@ -111,10 +113,10 @@ class GroupPass(GroupFacts):
         if not (added or destructive or decision.in_place):
             decision.in_place = job.deployments.healthy_too_late(group.name, sets.untainted)
         total = added + len(decision.in_place) + len(destructive)
+        changing = bool(destructive or decision.in_place)
         self._roll(destructive)
         self._rebalance()
         overlap.start_first(self, waiting)
-        changing = bool(destructive or decision.in_place)
         ran = any(not job.outdated(alloc) for alloc in self.allocs)
         job.deployments.begin(group.name, deployment, total, ran=ran, changing=changing)
         decision.judging = job.deployments.waits_for_health(self.allocs)
@@ -159,13 +161,20 @@ class GroupPass(GroupFacts):
         if self.deployment.canarying:
             base = self._base()
             requests[:] = [each if each.canary else replace(each, version=base) for each in requests]
-        elif self.deployment.failed:
+        else:
             requests[:] = [
                 replace(each, version=job.versions.get(each.previous.job_version))
-                if job.changed(each.previous)
+                if self._keeps_version(each)
                 else each
                 for each in requests
             ]
+
+    def _keeps_version(self, request: Replace) -> bool:
+        old = request.previous
+        if self.deployment.failed and (self.job.changed(old) or self.job.gets_new_checks(old)):
+            return True
+        is_ordered = request.description == UPDATED or old.desired_transition.by_user
+        return not is_ordered and self.handover.lacking(old) > 0
 
     def _base(self) -> Job | None:
         """The newest older version that was accepted: it has allocations that are not canaries.
@@ -329,7 +338,7 @@ class GroupPass(GroupFacts):
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
     def _roll(self, destructive: list[Allocation]) -> None:
-        """Begin as many destructive updates as the deployment permits."""
+        """Begin as many updates as the deployment permits."""
         deployment, decision = self.deployment, self.decision
         budget = spare = 0
         if deployment.open:
@@ -338,15 +347,20 @@ class GroupPass(GroupFacts):
                 # allocations that a drain moves are also missing for a while
                 budget = max(0, budget - len(decision.replacements))
                 spare = min(budget, len(decision.fresh))
+        staying = self.handover.staying(self, [*destructive, *decision.in_place])
+        candidates = [alloc for alloc in destructive if alloc.id not in staying]
         updates = [
             Replace(each.index, each, tied=True, description=UPDATED)
-            for each in self.pacing.updates(destructive, budget)
+            for each in self.pacing.updates(candidates, budget)
         ]
+        unused = budget - len(updates)
         budget -= spare
         decision.destructive.extend(updates[:budget])
         decision.spare = updates[budget:]
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting
+        decision.postpone_in_place(staying)
+        self.pacing.limit_in_place(list(filter(self.job.gets_new_checks, decision.in_place)), unused)
 
 
 def _first(allocs: list[Allocation], many: int) -> list[Allocation]:

@@ -55,19 +55,25 @@ class Pacing:
             for stop in self._decision.stops:
                 budget.remove(stop.alloc)
 
-    def updates(self, outdated: list[Allocation], limit: int) -> list[Allocation]:
-        """Those that may be replaced now. `limit`: how many the deployment allows."""
+    def updates(self, outdated: list[Allocation], limit: int, *, in_place: bool = False) -> list[Allocation]:
+        """Those that may be updated now. `limit`: how many the deployment allows."""
         budget = self._updates
         if budget is None or not limit:
             return outdated[:limit]
         self._give_up_unproven(budget, outdated)
         wanted = budget.ordered(outdated)[:limit]
-        if self._group.update is not None and self._group.update.order == START_FIRST:
+        if self._group.update is not None and self._group.update.order == START_FIRST and not in_place:
             return wanted
         chosen = self._reserve(budget, wanted, self._max_parallel)
         if len(chosen) < len(wanted):
             self.hold(Disruption.DEPLOYMENT)
         return chosen
+
+    def limit_in_place(self, with_new_checks: list[Allocation], limit: int) -> None:
+        """A wrong check takes an instance out of service, so such updates in place are paced like replacements."""
+        if self.paces_updates and with_new_checks:
+            chosen = {alloc.id for alloc in self.updates(with_new_checks, limit, in_place=True)}
+            self._decision.postpone_in_place({alloc.id for alloc in with_new_checks} - chosen)
 
     def _give_up_unproven(self, budget: Budget, outdated: list[Allocation]) -> None:
         """The correction of a version that has never worked does not wait for that version's `healthy_deadline`."""

@@ -27,7 +27,7 @@ from daemon.scheduler.reconcile.decision import (
 from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
-from daemon.scheduler.reconcile.handover import keep_until_replaced
+from daemon.scheduler.reconcile.retiring import keep_until_replaced
 
 
 @dataclass
@@ -58,17 +58,17 @@ class Reconciler:
             if facts is not None and not facts.job.stop and group.count > 0:
                 decisions.append(GroupPass(facts, group, allocs).run())
             else:
-                decisions.append(stop_all(self.input.job, group.name, allocs, self.nodes))
+                decisions.append(self._retire(group.name, allocs))
         replaced = (stop.alloc for decision in decisions for stop in decision.stops if stop.next_allocation)
         if self.deployments.finish({decision.name: decision.settled for decision in decisions}, replaced):
             for decision in decisions:
                 decision.later.extend(decision.unasked)
-        for name, allocs in sorted(by_group.items()):
-            removed = stop_all(self.input.job, name, allocs, self.nodes)
-            if facts is not None:
-                keep_until_replaced(facts, removed)
-            decisions.append(removed)
+        decisions.extend(self._retire(name, allocs) for name, allocs in sorted(by_group.items()))
         return decisions
+
+    def _retire(self, name: str, allocs: list[Allocation]) -> GroupDecision:
+        stopped = stop_all(self.input.job, name, allocs, self.nodes)
+        return stopped if self.facts is None else keep_until_replaced(self.facts, stopped, allocs)
 
 
 def stop_all(

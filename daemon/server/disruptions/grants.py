@@ -72,7 +72,7 @@ class Grants:
         alloc = state.alloc(alloc_id)
         if alloc is None or (job := state.job(alloc.namespace, alloc.job_id)) is None:
             return True
-        group = job.group(alloc.task_group)
+        group = job.running_group(alloc.task_group)
         if group is None:
             # it serves until its routes are handed over, and then stops anyway
             return False

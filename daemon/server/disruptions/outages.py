@@ -11,7 +11,7 @@ from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.local_data import has_local_data
 from daemon.model.policies import START_FIRST, UpdateStrategy
-from daemon.model.route_changes import shared_resource, successor_groups
+from daemon.model.route_changes import handover_obstacle, successor_groups
 from daemon.state.state import State
 
 #: groups that the warning about a drain names.
@@ -27,14 +27,24 @@ def update_outages(state: State, job: Job) -> Iterator[str]:
     for old in before.task_groups:
         if old.once or old.name not in summary or not summary[old.name].running:
             continue
-        group = job.group(old.name)
-        if group is None:
-            if shared := shared_resource(old, successor_groups(before, old.name, job)):
-                yield (
-                    f'the routes of group "{old.name}" will be unavailable until its successor has started, '
-                    f"because both use {shared}"
-                )
-        elif group.count and is_destructive(before, job, group.name) and (reason := _update_outage(group)):
+        if obstacle := handover_obstacle(before, old, job):
+            yield (
+                f'the routes of group "{old.name}" will be unavailable until its successor has started, '
+                f"because {obstacle}"
+            )
+        for successor in successor_groups(before, old.name, job):
+            if (
+                successor.update is not None
+                and successor.update.canary
+                and not before.running_group(successor.name)
+            ):
+                yield f'group "{successor.name}" is new, so it takes over the routes of "{old.name}" without canaries'
+        group = job.running_group(old.name)
+        if (
+            group is not None
+            and is_destructive(before, job, group.name)
+            and (reason := _update_outage(group))
+        ):
             yield f'group "{group.name}" will be unavailable during the update, because {reason}'
 
 

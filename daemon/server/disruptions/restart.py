@@ -102,13 +102,13 @@ class Restart:
         blocked = []
         for name, allocs in by_group.items():
             # a removed group stops by itself when it has handed over its routes
-            if (group := self.job.group(name)) is None:
+            if (group := self.job.running_group(name)) is None:
                 continue
             chosen = []
             if room := size - len(members):
                 budget = budget_of(self.job, group)
                 chosen = self._choose(budget, budget.ordered(allocs)[:room], size)
-                if not chosen and not budget.counts[Availability.SETTLING]:
+                if not chosen and (budget.absent_ingress or not budget.counts[Availability.SETTLING]):
                     blocked.append(name)
             members += chosen
             taken = {alloc.id for alloc, _ in chosen}

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.model.disruption import Disruption
+from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
 from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.state.job_index import JobKey
@@ -60,9 +61,13 @@ class Wait(NamedTuple):
     def describe(self, state: State, now_ns: int) -> str:
         """What the operation waits for, and how to end the wait."""
         advice = _OVERRIDES[self.disruption]
-        group = self.job.group(self.group)
-        if group is None:
-            return f'The removed group "{self.group}" serves its routes until its successor is available. {advice}'
+        deployment = state.latest_deployment(*self.job.key)
+        if deployment is not None and deployment.status is DeploymentStatus.FAILED:
+            advice += " The last deployment has failed; `encamp job revert` restores a working version."
+        group = self.job.running_group(self.group)
+        if group is None or self.disruption is Disruption.HANDOVER:
+            subject = "The removed group" if self.job.group(self.group) is None else "The group"
+            return f'{subject} "{self.group}" serves its routes until its successor is available. {advice}'
         purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
         budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
         return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'

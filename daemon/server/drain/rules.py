@@ -95,6 +95,9 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
             result.late.update(dict.fromkeys((each.namespace, each.job_id) for each in late))
     for (key, name), drainable in paced.items():
         job = state.job(*key)
+        if job is not None and job.running_group(name) is None:
+            # such a group may still serve routes that it has not handed over
+            job = state.job_version(*key, drainable[0].job_version)
         group = job.group(name) if job is not None else None
         if job is not None and group is not None:
             budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))

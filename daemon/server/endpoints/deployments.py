@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.api import catalog as api
+from daemon.health.canaries import failing_canaries
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput
@@ -111,6 +112,13 @@ class DeploymentEndpoints(Endpoints):
             raise InvalidInput("specify which groups to promote: all of them, or a list of names")
         row: Deployment = call.target
         groups = None if request.all else request.groups
+        if failing := failing_canaries(self._context.state, row, groups, self._context.clock.now_ns()):
+            short = failing[0].id[:8]
+            raise InvalidInput(
+                f"deployment {row.id} cannot be promoted: the canary {short} is no longer healthy; "
+                f"see `encamp alloc status {short}`",
+                deployment_id=row.id,
+            )
         return await self._propose(
             DeploymentPromote(
                 time_ns=self._context.clock.now_ns(),

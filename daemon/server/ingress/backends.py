@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.health.availability import Assessor, Purpose
 from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.alloc import Allocation
 from daemon.model.connect import AUTHORITY as MESH
@@ -23,7 +24,8 @@ from daemon.model.ingress import Transport, Upstream
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
-from daemon.model.route_changes import RouteChanges, with_former_protection
+from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
+from daemon.model.service import Health
 from daemon.state.state import State
 
 
@@ -35,11 +37,16 @@ class Backend(NamedTuple):
     upstreams: tuple[Upstream, ...]
     #: only an older version of the job has this route, so any other job may take it.
     is_retained: bool = False
+    #: instances whose check warns. They get requests only if there is no other.
+    fallbacks: tuple[Upstream, ...] = ()
 
     @property
     def is_served(self) -> bool:
         """Whether it has an instance that is no canary."""
         return not all(upstream.is_canary for upstream in self.upstreams)
+
+    def or_fallbacks(self) -> Backend:
+        return self if self.is_served else self._replace(upstreams=(*self.upstreams, *self.fallbacks))
 
     def with_route(self, route: Route) -> Backend:
         return self._replace(claim=self.claim._replace(route=route))
@@ -51,7 +58,9 @@ class Backend(NamedTuple):
             *(each for each in canaries if each.is_canary),
             *(each for each in other.upstreams if not each.is_canary),
         }
-        return self._replace(transport=other.transport, upstreams=tuple(sorted(upstreams)))
+        return self._replace(
+            transport=other.transport, upstreams=tuple(sorted(upstreams)), fallbacks=other.fallbacks
+        )
 
     @property
     def pool(self) -> str:
@@ -94,6 +103,7 @@ class _Instances:
         self.groups: defaultdict[int, set[str]] = defaultdict(set)
         #: by route, and then by transport and `strip_path`, which are the same for all instances of a backend.
         self._upstreams: defaultdict[str, dict[tuple[Transport, bool], list[Upstream]]] = defaultdict(dict)
+        self._warning: set[Upstream] = set()
         for alloc in state.allocs_by_job(*job.key, brief=True):
             if alloc.terminal:
                 continue
@@ -108,11 +118,17 @@ class _Instances:
             return
         for task, service, label in group.routed:
             suffix = f"-{service.name}-{service.port_label}"
-            own = (each for each in offered if each.task == task and each.id.endswith(suffix))
-            if any(each.is_usable for each in own) and (upstream := _upstream(state, alloc, group, label)):
-                for route in service.routes:
-                    kind = (_transport(job, group, route), route.strip_path)
-                    self._upstreams[route.id].setdefault(kind, []).append(upstream)
+            own = [
+                each for each in offered if each.task == task and each.id.endswith(suffix) and each.is_usable
+            ]
+            if not own or (upstream := _upstream(state, alloc, group, label)) is None:
+                continue
+            warns = own[0].status is Health.WARNING and not alloc.is_canary
+            if warns and not Assessor(state, version, group, Purpose.RESTART, now_ns=0).passes(alloc, own[0]):
+                self._warning.add(upstream)
+            for route in service.routes:
+                kind = (_transport(job, group, route), route.strip_path)
+                self._upstreams[route.id].setdefault(kind, []).append(upstream)
 
     def backend(self, version: Job, claim: Claim) -> Backend:
         """In a deployment that changes the kind, the old one is used until the new one has an instance."""
@@ -121,11 +137,12 @@ class _Instances:
         declared = (_transport(version, version.group(claim.group), route), route.strip_path)
         choices = []
         for transport, strip_path in (declared, *kinds):
-            upstreams = tuple(sorted(kinds.get((transport, strip_path), ())))
-            choices.append(
-                Backend(claim, transport, upstreams).with_route(replace(route, strip_path=strip_path))
-            )
-        return next((backend for backend in choices if backend.is_served), choices[0])
+            usable = sorted(kinds.get((transport, strip_path), ()))
+            upstreams = tuple(upstream for upstream in usable if upstream not in self._warning)
+            fallbacks = tuple(upstream for upstream in usable if upstream in self._warning)
+            backend = Backend(claim, transport, upstreams, fallbacks=fallbacks)
+            choices.append(backend.with_route(replace(route, strip_path=strip_path)))
+        return max(choices, key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served))
 
 
 def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:
@@ -139,7 +156,7 @@ def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -
         return
     claim = changes.old[route_id]
     successor = changes.successor(claim)
-    if not old.is_served and successor is not None and successor.route.id in backends:
+    if not old.or_fallbacks().is_served and successor is not None and successor.route.id in backends:
         old = old.served_by(backends[successor.route.id])
     for route in changes.remains_of(claim):
         retained = old.with_route(route)._replace(is_retained=True)
@@ -189,7 +206,29 @@ def by_route(state: State, backends: Iterable[Backend]) -> dict[str, Backend]:
             continue
         rival = chosen.get(backend.claim.route.id)
         chosen[backend.claim.route.id] = backend if rival is None else _handed_over(state, rival, backend)
-    return dict(sorted(chosen.items()))
+    return {
+        route_id: backend.or_fallbacks()
+        for route_id, backend in sorted(chosen.items())
+        if not _is_premature(state, backend, chosen)
+    }
+
+
+def _is_premature(state: State, backend: Backend, backends: dict[str, Backend]) -> bool:
+    """Whether a route that has never been deployed would take requests from another job before it can serve them."""
+    claim = backend.claim
+    if backend.is_served or claim.route.is_protected or claim.route.path == "/":
+        return False
+    if any(_has_deployed(version, claim) for version in state.job_versions(claim.namespace, claim.job_id)):
+        return False
+    above = covering_claim({route_id: other.claim for route_id, other in backends.items()}, claim.route)
+    return above is not None and above.job_id != claim.job_id
+
+
+def _has_deployed(version: Job, claim: Claim) -> bool:
+    group = version.group(claim.group)
+    needs_no_deployment = group is not None and not (group.update and group.update.max_parallel)
+    has_route = any(own.route.id == claim.route.id for own in version.claims)
+    return has_route and (version.stable or needs_no_deployment)
 
 
 def _handed_over(state: State, *rivals: Backend) -> Backend:

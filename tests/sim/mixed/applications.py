@@ -60,6 +60,8 @@ class Application:
     #: in place of those for `paths`.
     routes: tuple[Route, ...] = ()
     group: str = "group"
+    check_path: str = "/health"
+    health_check: str = "checks"
     deadline_s: int = HEALTHY_DEADLINE_S
     shutdown_delay_s: int = 0
     backup_cron: str = ""
@@ -91,6 +93,7 @@ def service_job(app):
         "min_healthy_time_ns": 3 * SECOND,
         "healthy_deadline_ns": app.deadline_s * SECOND,
         "order": app.order,
+        "health_check": app.health_check,
     }
     update = UpdateStrategy(
         progress_deadline_ns=2 * app.deadline_s * SECOND,
@@ -131,7 +134,7 @@ def periodic_job():
 
 
 def _service(app):
-    check = Check(name="alive", type="http", path="/health", interval_ns=2 * SECOND, timeout_ns=SECOND)
+    check = Check(name="alive", type="http", path=app.check_path, interval_ns=2 * SECOND, timeout_ns=SECOND)
     routes = app.routes or tuple(Route(host=app.host, path=path, tls=NO_TLS) for path in app.paths)
     return Service(name=app.name, port_label="http", checks=(check,), routes=routes)
 

@@ -62,7 +62,7 @@ class Operator:
                 await self._create_volume(name, self.cluster.nodes[index], app.backup_cron)
         if app.has_variable:
             await self.put_variable(app)
-        await self.deploy(app)
+        await self.run_job(service_job(app))
 
     async def _create_volume(self, name, node, cron):
         volume = DynamicVolume(

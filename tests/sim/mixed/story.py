@@ -80,7 +80,7 @@ class Storyteller(Operator):
         await self.prepare_cluster()
         await self.install(self.app)
         await self.until_deployed()
-        await self.until(lambda: self.observer.is_calm)
+        await self.until(lambda: self.observer.is_calm and len(self.reached()) == self.app.count)
         self.observer.on_sample.append(self._count)
 
     def _count(self):
@@ -133,6 +133,12 @@ class Storyteller(Operator):
         """Drain the task's node, without a deadline."""
         request = api.NodeDrainRequest(node_id=self.node_id(task), drain_spec=api.DrainSpec(**spec))
         return await self.call(api.NODE_DRAIN, request)
+
+    async def drain_now(self, task):
+        """With -force. Returns when the task has ended."""
+        with self.timeline.during("drain-deadline", task.machine.name):
+            await self.drain(task, deadline_ns=-1)
+            await self.until_gone([task])
 
     def node_id(self, task):
         return next(node.identity.node_id for node in self.cluster.nodes if node.machine is task.machine)
