@@ -7,6 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.cli.apply.record import SUBMITTED, Entry
@@ -16,7 +17,7 @@ from daemon.cli.following.follow import POLL_S
 from daemon.cli.following.judge import why_bad
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many, span
-from daemon.model.enums import JobHealth
+from daemon.model.enums import DeploymentStatus, JobHealth
 from daemon.model.errors import NotFound, PermissionDenied
 
 #: the health of a batch job that was garbage-collected before any run saw it end, and of any other missing job.
@@ -45,7 +46,7 @@ def wait(
         if not open_:
             console.line(f"{many(len(jobs), 'job')} as declared, and healthy.")
             return 0, health
-        failed = [key for key in open_ if health[key] in _BAD]
+        failed = [key for key in open_ if _has_failed(session, key, health[key])]
         if failed or time.monotonic() > until_s:
             what = (
                 f"{many(len(failed), 'job')} failed"
@@ -55,6 +56,19 @@ def wait(
             console.error(what, *_explanation(session, (failed or open_)[0]))
             return 1 if failed else 2, health
         time.sleep(POLL_S / 2)
+
+
+def _has_failed(session: Session, key: Key, health: str) -> bool:
+    """A job whose deployment has failed may keep running, but it will not become healthy."""
+    if health not in (JobHealth.UNHEALTHY, JobHealth.DEGRADED):
+        return health in _BAD
+    try:
+        deployment = session.call(JOB_LATEST_DEPLOYMENT, id=key.name, **key.at(session)).deployment
+        if deployment is None or deployment.status is not DeploymentStatus.FAILED or deployment.retried:
+            return False
+        return deployment.job_version == session.call(JOB_GET, id=key.name, **key.at(session)).job.version
+    except (NotFound, PermissionDenied):
+        return False
 
 
 def _explanation(session: Session, key: Key) -> list[str]:

@@ -204,6 +204,15 @@ def test_a_job_stays_until_its_replacement_is_healthy(apply, regions, sets):
     assert said.index('Removed the job "base-a"') < said.index('Created the job "newer"')
 
 
+def test_a_failed_deployment_ends_the_wait_although_old_instances_run(apply, sets):
+    folder = sets[0]
+    working = job_text("web", 'update { progress_deadline = "0s" }').replace('"g" {', '"g" {\ncount = 2')
+    (folder / "base.hcl").write_text(working)
+    apply(folder)
+    (folder / "base.hcl").write_text(working.replace('END = ""', 'END = "failed"'))
+    assert "1 job failed" in apply(folder, code=1)
+
+
 def test_a_run_removes_nothing_that_a_later_one_has_declared_again(apply, regions, sets):
     folder = sets[0]
     apply(folder)
