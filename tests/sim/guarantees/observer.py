@@ -82,6 +82,8 @@ class Observer:
                 symptoms.add("instance-broken")
             elif not task.responds and task.signalled_s is None:
                 symptoms.add("instance-starts")
+        if any(map(self.records.is_ready, self._without_power)):
+            symptoms.add("dead-node-is-ready")
         return symptoms
 
     def report(self, guarantee, check, subject, message, *, since_s, during):

@@ -59,6 +59,11 @@ class Records:
         """A label: the node has deregistered the task's services, as it does before a restart."""
         return not self._state.services.of_alloc(task.config.alloc_id)
 
+    def is_ready(self, node):
+        """A label: the servers have not noticed anything wrong with the node."""
+        record = self._state.node(node.identity.node_id)
+        return record is not None and not record.is_absent
+
     def stop_reason(self, task):
         """A label: the feature that stops the task."""
         alloc = self._alloc(task)
