@@ -59,9 +59,21 @@ class Assessor:
         self._restarted = state.restarted(job.key)
         #: job version -> whether checks count for its allocations.
         self._is_checked: dict[int, bool] = {}
+        #: the names of services whose checks do not count.
+        self._overlooked: set[str] = set()
 
     def of_group(self, allocs: Iterable[Allocation]) -> GroupAvailability:
         """`allocs`: all of the group."""
+        allocs = list(allocs)
+        availability = self._judge(allocs)
+        if self._is_routed and not any(status.is_serving for status in availability.instances.values()):
+            # if all fail the check of another service, their routes still have something to lose
+            self._overlooked = unrouted_checked_services(self._group)
+            availability = self._judge(allocs) if self._overlooked else availability
+            self._overlooked = set()
+        return availability
+
+    def _judge(self, allocs: list[Allocation]) -> GroupAvailability:
         is_system = self._job.type is JobType.SYSTEM
         instances = {}
         wanted = self._group.count
@@ -146,7 +158,7 @@ class Assessor:
         verdict = alloc.deployment_status
         if verdict is not None and verdict.healthy is not None and verdict.timestamp_ns >= started_ns:
             return False
-        services = self._state.services.of_alloc(alloc.id)
+        services = self._services(alloc)
         return not any(service.pass_time_ns and not self.passes(alloc, service) for service in services)
 
     def _passing_since_ns(self, alloc: Allocation) -> int | None:
@@ -155,10 +167,21 @@ class Assessor:
             self._is_checked[alloc.job_version] = self._reads_checks and self._spec(alloc).has_checks
         if not self._is_checked[alloc.job_version]:
             return 0
-        services = self._state.services.of_alloc(alloc.id)
+        services = self._services(alloc)
         if not services or not all(self.passes(alloc, service) for service in services):
             return None
+        if self._is_routed and not self._has_routed_services(alloc, services):
+            return None
         return max(service.pass_time_ns for service in services)
+
+    def _services(self, alloc: Allocation) -> list[ServiceInstance]:
+        services = self._state.services.of_alloc(alloc.id)
+        return [service for service in services if service.service_name not in self._overlooked]
+
+    def _has_routed_services(self, alloc: Allocation, services: list[ServiceInstance]) -> bool:
+        """They leave the catalog while a sidecar restarts, whereas those of other tasks stay."""
+        owners = {service.task for service in services}
+        return all(task in owners for task, _, _ in self._spec(alloc).routed)
 
     def passes(self, alloc: Allocation, service: ServiceInstance) -> bool:
         """Whether the status of one of the allocation's services is good enough."""
@@ -183,6 +206,12 @@ class Assessor:
             return self._group
         version = self._state.job_version(*self._job.key, alloc.job_version) or self._job
         return version.group(alloc.task_group) or self._group
+
+
+def unrouted_checked_services(group: TaskGroup) -> set[str]:
+    """The names of the services that have checks, but no route."""
+    checked = {service.name for service in group.all_services if service.checks}
+    return checked - {service.name for _, service, _ in group.routed}
 
 
 def is_outstanding(grant: Grant | None, alloc: Allocation, now_ns: int) -> bool:

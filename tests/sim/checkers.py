@@ -260,7 +260,7 @@ class Checkers:
             if (other.config.alloc_id, other.config.task) == (config.alloc_id, config.task):
                 self.world.violated(f"{config.id} starts on {task.machine.name} while {other.config.id} runs")
             shared = ports & {port.value for port in other.config.ports}
-            if shared:
+            if shared and other.config.alloc_id != config.alloc_id:
                 self.world.violated(
                     f"{config.id} starts on {task.machine.name} and wants port {min(shared)}, "
                     f"which {other.config.id} holds"

@@ -246,11 +246,10 @@ class AllocCore:
         if phase != AllocPhase.RUNNING or not delay_ns or quick:
             return []
         self._set(phase=AllocPhase.DELAYING, delay_until_ns=now_ns + delay_ns)
-        return self._delay(now_ns, self.tasks)
+        return self._delay(now_ns, delay_ns, self.tasks)
 
-    def _delay(self, now_ns: int, names: Iterable[str]) -> list[Effect]:
+    def _delay(self, now_ns: int, delay_ns: int, names: Iterable[str]) -> list[Effect]:
         """Start the group's shutdown delay, after which these tasks stop."""
-        delay_ns = self.spec.shutdown_delay_ns
         for name in names:
             task = self.tasks[name]
             if task.record.phase == Phase.RUNNING:
@@ -265,13 +264,21 @@ class AllocCore:
             names = tuple(dict.fromkeys((*before.tasks, *names)))
             self._set(restart=msgspec.structs.replace(before, tasks=names))
             return []
-        is_whole = not input.task or self.tasks[input.task].spec.serves_routes
-        is_delayed = is_whole and self.spec.shutdown_delay_ns > 0
-        begins_at_ns = now_ns + self.spec.shutdown_delay_ns if is_delayed else 0
+        # requests may need any task. But if no other instance takes them, leaving the routes fails them for certain
+        can_leave = input.is_staggered and self.spec.shares_routes
+        is_whole = not input.task or self.tasks[input.task].spec.serves_routes or can_leave
+        # a routed task that keeps running has no turn in which its own delay would pass
+        own_delays = [
+            task.shutdown_delay_ns
+            for task in self.spec.tasks
+            if task.has_own_routes and task.name not in names
+        ]
+        delay_ns = max([self.spec.shutdown_delay_ns, *own_delays]) if is_whole else 0
+        begins_at_ns = now_ns + delay_ns if delay_ns else 0
         self._set(
             restart=Round(tasks=names, reason=input.reason, begins_at_ns=begins_at_ns, is_whole=is_whole)
         )
-        return self._delay(now_ns, names) if is_delayed else []
+        return self._delay(now_ns, delay_ns, names) if delay_ns else []
 
     def _begin_kill(self, event: TaskEvent | None, *, why: str, no_delay: bool = False) -> None:
         self._set(phase=AllocPhase.KILLING, kill_event=event, kill_why=why, kill_no_delay=no_delay)

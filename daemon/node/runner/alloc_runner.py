@@ -381,7 +381,7 @@ class AllocRunner:
             )
         if task and (task not in self.core.tasks or self.core.tasks[task].record.phase != Phase.BACKOFF):
             self.running(task)
-        self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks))
+        self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks, is_staggered=True))
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""

@@ -203,6 +203,8 @@ class RestartTasks(Input, frozen=True, kw_only=True):
     reason: str
     task: str = ""
     all_tasks: bool = False
+    #: the group's other instances are not expected to restart at the same moment.
+    is_staggered: bool = False
 
 
 class Checked(Input, frozen=True, kw_only=True):

@@ -59,6 +59,7 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     leaves_with_group: bool = False
     #: its restart takes the allocation off its routes first.
     serves_routes: bool = False
+    has_own_routes: bool = False
 
 
 class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +84,8 @@ class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
     shutdown_delay_ns: int = 0
     #: the shutdown delay lasts until the open requests of its routes have ended.
     drains_requests: bool = False
+    #: it has routes, and other instances can serve them.
+    shares_routes: bool = False
     #: 0: no limit; otherwise counted from the moment when the node received the allocation.
     max_run_ns: int = 0
     #: None: health is not judged.
@@ -144,6 +147,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         shutdown_delay_ns=0 if leaves_with_group else task.shutdown_delay_ns,
         leaves_with_group=leaves_with_group,
         serves_routes=leaves_with_group or (role == Role.MAIN and _has_routes(group)),
+        has_own_routes=_has_routes(task),
         pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
     )
 
@@ -171,6 +175,7 @@ def alloc_spec(
         deployment_id=alloc.deployment_id,
         shutdown_delay_ns=max(group.shutdown_delay_ns, ROUTE_DELAY_NS if drains_requests else 0),
         drains_requests=drains_requests,
+        shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
         health=health,
     )

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from daemon.api.restarts import JobRestartRequest
-from daemon.health.availability import Assessor, Purpose
+from daemon.health.availability import Assessor, Purpose, group_availability, unrouted_checked_services
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode, encode
@@ -164,10 +164,14 @@ class Restart:
             has_started = alloc.client_status is ClientStatus.RUNNING
         if not has_started:
             return False
-        return (
-            member.was_failing
-            or Assessor(self.state, self.job, group, Purpose.RESTART, self.now_ns).of(alloc).is_serving
-        )
+        return member.was_failing or self._is_serving(group, alloc)
+
+    def _is_serving(self, group: TaskGroup, alloc: Allocation) -> bool:
+        if group.routed and unrouted_checked_services(group) and not alloc.is_canary:
+            # whether those checks count depends on the other instances
+            availability = group_availability(self.state, self.job, group, Purpose.RESTART, self.now_ns)
+            return availability.instances[alloc.id].is_serving
+        return Assessor(self.state, self.job, group, Purpose.RESTART, self.now_ns).of(alloc).is_serving
 
     def _is_given_up(self, alloc: Allocation) -> bool:
         """A start-first replacement that stops before it has taken over gets no successor."""

@@ -154,7 +154,7 @@ class TaskContext:
             while await self.lack_of_space():  # noqa: ASYNC110 - free space gives no event
                 await asyncio.sleep(_SPACE_POLL_S)
 
-    async def restart(self, reason: str) -> None:
+    async def restart(self, reason: str, *, is_staggered: bool = False) -> None:
         """Restart the task, as soon as it could start again. The restart policy does not count it."""
         await self.wait_for_space("the restart")
-        self.post(i.RestartTasks(task=self.name, reason=reason))
+        self.post(i.RestartTasks(task=self.name, reason=reason, is_staggered=is_staggered))

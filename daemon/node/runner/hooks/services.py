@@ -97,6 +97,7 @@ class ServiceHook:
         if registration.instance.task:
             task = self._core.tasks[registration.instance.task]
             is_due = task.record.phase == Phase.RUNNING and (is_due or not task.spec.leaves_with_group)
+            is_due = is_due and not (is_restarting and task.spec.has_own_routes)
         if is_due and registration.fault:
             # the task had started before an update or a template changed the value, which may be a secret
             outcome = "is not registered" if registration.is_withheld else "will fail the next start"

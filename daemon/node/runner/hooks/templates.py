@@ -98,7 +98,7 @@ class TemplateHook(TaskHook):
             problem = await self._restart_blocker(capabilities)
         if restarts and not problem:
             paths = ", ".join(each.destination.removeprefix(f"{context.layout.root}/") for each in due)
-            await context.restart(f"Its templates have changed: {paths}")
+            await context.restart(f"Its templates have changed: {paths}", is_staggered=has_slot)
         else:
             due = [each for each in due if each.change_mode != "restart"]
             for signal in dict.fromkeys(each.change_signal for each in due if each.change_mode == "signal"):
