@@ -438,3 +438,23 @@ async def test_planned_work_waits_for_an_ingress_node_whose_agent_restarts(user,
     assert (await user.why()).waits
     user.world.later(0, ingress.boot)
     await running
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("drain_at_s", [0, 5])
+@story(QUICK)
+async def test_a_drain_outlasts_a_restart_of_the_agent(user, drain_at_s):
+    for task in user.tasks:
+        if task.machine is not user.cluster.nodes[1].machine:
+            await user.drain(task)
+    await user.until(lambda: [task.machine.name for task in user.reached()] == ["node2"] * 3)
+    await asyncio.sleep(10)
+    spare = user.cluster.nodes[2].identity.node_id
+    await user.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=spare, mark_eligible=True))
+    before = user.tasks
+    user.world.later(2, user.cluster.nodes[1].machine.terminate)
+    user.world.later(30, user.cluster.nodes[1].boot)
+    await asyncio.sleep(drain_at_s)
+    await user.drain(before[0])
+    await user.until_gone(before)
+    assert user.fewest == 2

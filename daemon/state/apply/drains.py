@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
@@ -84,11 +85,13 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
         started_at_ns=started,
         force_deadline_ns=draft.time_ns + asked.deadline_ns if asked.deadline_ns > 0 else 0,
     )
+    restart = stored.restart
+    if restart is not None and not awaits_restart(drain, draft.tables.feature_level):
+        restart = replace(restart, due_ns=0)
     return replace(
         stored,
         drain_strategy=drain,
-        # a drain does not wait for an agent that has stopped
-        restart=stored.restart and replace(stored.restart, due_ns=0),
+        restart=restart,
         scheduling_eligibility=Eligibility.INELIGIBLE,
         last_drain=DrainMetadata(
             started_at_ns=started,

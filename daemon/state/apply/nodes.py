@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.node import AgentRestart, Node, NodeEvent, NodeQuarantine
@@ -133,13 +134,15 @@ def _returned(draft: Draft, node: Node) -> Node:
 
 @applies(NodeRestart)
 def apply_node_restart(draft: Draft, command: NodeRestart) -> None:
-    """Begin a restart, or note that its silence has grown long. A drain allows no extra time."""
+    """Begin a restart, or note that its silence has grown long."""
     stored = draft.tables.nodes.get(command.node_id)
     if stored is None or stored.lost or (command.is_absent and stored.restart is None):
         draft.drop(command.node_id, "the node is lost, or has registered again")
         return
     if stored.restart is None:
-        grace_ns = command.grace_ns if stored.drain_strategy is None else 0
+        grace_ns = (
+            command.grace_ns if awaits_restart(stored.drain_strategy, draft.tables.feature_level) else 0
+        )
         event = NodeEvent(message="Node agent is restarting", subsystem="Cluster", timestamp_ns=draft.time_ns)
         restart = AgentRestart(since_ns=draft.time_ns, due_ns=draft.time_ns + grace_ns)
         node = replace(stored, restart=restart, events=(*stored.events, event)[-EVENTS_KEPT:])

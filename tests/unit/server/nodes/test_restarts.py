@@ -159,7 +159,7 @@ async def test_an_agent_that_never_finishes_its_start_is_given_up(site):
 
 
 @pytest.mark.parametrize("is_first", [True, False])
-async def test_a_drain_ends_the_wait(site, is_first):
+async def test_only_a_forced_drain_ends_the_wait(site, is_first):
     await site.running(make_job())
     drain = api.NodeDrainRequest(node_id=site.first.id, drain_spec=api.DrainSpec())
     if is_first:
@@ -167,6 +167,10 @@ async def test_a_drain_ends_the_wait(site, is_first):
     await site.says(STOPPING)
     if not is_first:
         await site.call(api.NODE_DRAIN, drain)
+    await site.passes(30)
+    assert site.status == NodeStatus.READY
+    forced = api.NodeDrainRequest(node_id=site.first.id, drain_spec=api.DrainSpec(deadline_ns=-1))
+    await site.call(api.NODE_DRAIN, forced)
     assert await site.seconds_until_down() <= 11
 
 
