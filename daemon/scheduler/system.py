@@ -39,6 +39,7 @@ from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.pacing import Pacing
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
 from daemon.scheduler.system_backoff import delayed_failures
+from daemon.scheduler.system_handover import SystemHandover
 
 
 def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
@@ -63,6 +64,7 @@ class _System:
         self.input, self.job, self.fleet = input_, job, fleet
         ids = Ids(input_.seed, input_.evaluation.id, input_.attempt)
         self.outcome = Outcome(input_, fleet, ids)
+        self.handover = SystemHandover(job, self.outcome)
         self.placer = Placer(input_, job, fleet, ids)
         self.nodes = {node.id: node for node in input_.nodes}
         self.versions = {old.version: old for old in input_.old_jobs}
@@ -95,7 +97,8 @@ class _System:
         for group in self.job.task_groups:
             self._group(group, by_group.pop(group.name, []))
         for name, allocs in sorted(by_group.items()):
-            self._stop(stop_all(self.job, name, allocs, self.nodes).stops)
+            self._stop(self.handover.defer(stop_all(self.job, name, allocs, self.nodes).stops))
+        self._stop(self.handover.release())
         if not self.only:
             self.deployments.finish(self.settled)
         evaluation, now_ns = self.input.evaluation, self.input.now_ns
@@ -122,7 +125,7 @@ class _System:
         self._back_off(allocs, missing, decision)
         stuck = stuck_on_lost_nodes(allocs, self.nodes)
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
-        self._stop(decision.stops)
+        self._stop(self.handover.defer(decision.stops))
         before, placed = len(self.outcome.blocks), Placed()
         if group.count > 0:
             self._place(group, decision, destructive, missing, placed)
@@ -174,13 +177,16 @@ class _System:
         budget = wanted
         if deployment.open:
             budget = deployment.budget(held, self.job.job_modify_index, len(destructive))
+        staying = self.handover.staying(group, [*destructive, *decision.in_place])
+        candidates = [alloc for alloc in destructive if alloc.id not in staying]
         pacing = Pacing(self.input, group, decision)
         decision.destructive = [
             Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
-            for alloc in pacing.updates(destructive, budget)
+            for alloc in pacing.updates(candidates, budget)
         ]
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting
+        decision.postpone_in_place(staying)
         rechecked = {
             number for number, old in self.versions.items() if changes_checks(old, self.job, group.name)
         }

@@ -4,11 +4,9 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from msgspec import structs
 
-from daemon.model.enums import JobType
 from daemon.model.policies import START_FIRST
-from tests.sim.mixed.applications import Application, service_job
+from tests.sim.mixed.applications import Application, as_system_job, service_job
 from tests.sim.mixed.story import story
 from tests.sim.nodes import ONLY_WARNS
 
@@ -65,21 +63,15 @@ async def test_a_replacement_does_not_get_the_check_whose_deployment_has_failed(
 @story(SHOP)
 async def test_a_system_job_gets_a_wrong_check_on_one_node_only(user):
     agent = replace(SHOP, name="agent", count=1)
-    await user.run_job(system_job(agent))
+    await user.run_job(as_system_job(service_job(agent)))
     await user.until_deployed(app=agent)
     user.world.broken_paths.add("/typo")
-    await user.run_job(system_job(replace(agent, check_path="/typo")))
+    await user.run_job(as_system_job(service_job(replace(agent, check_path="/typo"))))
     await asyncio.sleep(20)
     assert len(user.reached(agent.host)) == 2
-    await user.run_job(system_job(replace(agent, check_path="/right")))
+    await user.run_job(as_system_job(service_job(replace(agent, check_path="/right"))))
     await user.until_deployed(app=agent)
     assert len(user.reached(agent.host)) == 3
-
-
-def system_job(app):
-    job = service_job(app)
-    group = structs.replace(job.task_groups[0], spreads=(), migrate=None, reschedule_policy=None)
-    return structs.replace(job, type=JobType.SYSTEM, task_groups=(group,))
 
 
 @pytest.mark.thorough

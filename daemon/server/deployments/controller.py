@@ -31,6 +31,7 @@ from daemon.server.deployments.rules import (
     may_act,
     needs_allocs,
     next_deadline_ns,
+    with_successors_deadlines,
 )
 from daemon.state.allocs.task_packing import mentions_restart
 from daemon.state.changes import Changes
@@ -41,6 +42,7 @@ from daemon.state.commands import (
     DeploymentStatusUpdate,
     EvalsUpsert,
 )
+from daemon.state.job_versions import newest_stable
 
 log = logging.getLogger("encamp.deployments")
 
@@ -138,10 +140,21 @@ class DeploymentController(Controller):
             row = self._context.state.deployment(deployment_id)
             if row is None or not row.active:
                 continue
+            row = self._with_handovers(row)
             if is_due(row, now_ns):
                 yield row
             else:
                 self._watch_deadline(row)
+
+    def _with_handovers(self, row: Deployment) -> Deployment:
+        if len(row.task_groups) == 1:
+            return row
+        state = self._context.state
+        job = state.job_version(row.namespace, row.job_id, row.job_version)
+        stable = newest_stable(state.job_versions(row.namespace, row.job_id))
+        if job is None or stable is None or not is_due(row, self._context.clock.now_ns()):
+            return row
+        return with_successors_deadlines(row, stable, job)
 
     def _note_progress(self, deployment_id: str, index: int) -> None:
         now = self._context.clock.mono_s()
@@ -194,7 +207,7 @@ class DeploymentController(Controller):
                 continue
             if current.id in self._inherited:
                 self._take_over(current)
-            match self._judge(current):
+            match self._judge(self._with_handovers(current)):
                 case Fail(description, revert):
                     await self._fail(current, description, revert)
                 case Promote():

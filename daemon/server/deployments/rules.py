@@ -15,11 +15,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.job import Job
+from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.deployments.fail_fast import fail_fast_reason, why_unhealthy
 
@@ -83,6 +86,16 @@ def next_deadline_ns(row: Deployment) -> int:
     return min(
         (by for group in row.task_groups.values() if (by := group.require_progress_by_ns) > 0), default=0
     )
+
+
+def with_successors_deadlines(row: Deployment, old: Job, new: Job) -> Deployment:
+    """A group waits for those that take over its routes, so their progress counts as its own."""
+    groups = {}
+    for name, group in row.task_groups.items():
+        successors = (row.task_groups.get(successor.name) for successor in successor_groups(old, name, new))
+        by_ns = max(each.require_progress_by_ns for each in (group, *filter(None, successors)))
+        groups[name] = replace(group, require_progress_by_ns=by_ns) if group.require_progress_by_ns else group
+    return replace(row, task_groups=groups)
 
 
 def finished(group: GroupDeployment) -> bool:

@@ -21,31 +21,41 @@ _NAMED_MAX = 10
 def update_outages(state: State, job: Job) -> Iterator[str]:
     """For `job plan`: the running groups that this version stops completely before it starts them again."""
     before = state.job(*job.key)
-    if before is None or before.stop or job.type is not JobType.SERVICE:
+    if before is None or before.stop or job.type not in (JobType.SERVICE, JobType.SYSTEM):
         return
     summary = state.summary(*job.key).summary
     for old in before.task_groups:
         if old.once or old.name not in summary or not summary[old.name].running:
             continue
-        if obstacle := handover_obstacle(before, old, job):
-            yield (
-                f'the routes of group "{old.name}" will be unavailable until its successor has started, '
-                f"because {obstacle}"
-            )
-        for successor in successor_groups(before, old.name, job):
-            if (
-                successor.update is not None
-                and successor.update.canary
-                and not before.running_group(successor.name)
-            ):
-                yield f'group "{successor.name}" is new, so it takes over the routes of "{old.name}" without canaries'
-        group = job.running_group(old.name)
+        yield from _handover_warnings(before, old, job)
+        group = job.running_group(old.name) if job.type is JobType.SERVICE else None
         if (
             group is not None
             and is_destructive(before, job, group.name)
             and (reason := _update_outage(group))
         ):
             yield f'group "{group.name}" will be unavailable during the update, because {reason}'
+
+
+def _handover_warnings(before: Job, old: TaskGroup, job: Job) -> Iterator[str]:
+    if obstacle := handover_obstacle(before, old, job):
+        yield (
+            f'the routes of group "{old.name}" will be unavailable until its successor has started, '
+            f"because {obstacle}"
+        )
+    successors = successor_groups(before, old.name, job)
+    ends_at_once = not successors and job.running_group(old.name) is None
+    services = {service.name for service in old.all_services}
+    for new in job.task_groups if successors or ends_at_once else ():
+        if before.running_group(new.name) is not None:
+            continue
+        if new in successors and new.update is not None and new.update.canary:
+            yield f'group "{new.name}" is new, so it takes over the routes of "{old.name}" without canaries'
+        if ends_at_once and (moved := services & {service.name for service in new.all_services}):
+            yield (
+                f'service "{min(moved)}" will be unavailable until group "{new.name}" has started; '
+                f'to avoid that, remove group "{old.name}" in a later version'
+            )
 
 
 def _update_outage(group: TaskGroup) -> str:

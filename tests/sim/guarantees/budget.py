@@ -42,7 +42,7 @@ class BudgetChecker:
         available = sum(self._may_count(other, group, decided_s) for other in others)
         recent_counts = [count for count, seen_s in self._counts[job_id].items() if seen_s >= decided_s]
         count = min([group.count, *recent_counts])
-        if available >= count - max(group.update.max_parallel, group.migrate.max_parallel):
+        if available >= count - max(group.update.max_parallel, (group.migrate or group.update).max_parallel):
             return
         during = observer.timeline.since(decided_s, job_id) | observer.symptoms(job_id)
         during.add(f"stopped-by-{reason}")
@@ -56,8 +56,12 @@ class BudgetChecker:
         return self._observer.is_calm and not self._was_ordered_to_stop(task, since_s)
 
     def _was_ordered_to_stop(self, task, since_s):
-        subjects = [task.config.alloc_id, task.machine.name, *task.volumes]
-        return bool(self._observer.timeline.since(since_s, *subjects) & _EXPLICIT_ORDERS)
+        timeline = self._observer.timeline
+        # `alloc stop` takes effect when a replacement can be placed, which may be much later
+        orders = timeline.since(0, task.config.alloc_id) | timeline.since(
+            since_s, task.machine.name, *task.volumes
+        )
+        return bool(orders & _EXPLICIT_ORDERS)
 
     def _may_count(self, task, group, decided_s):
         """Whether the instance is available, or has stopped being so too recently for the servers to foresee it."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from daemon.model.dependency import Dependency
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeMount, VolumeRequest
@@ -119,6 +121,14 @@ def service_job(app):
         depends_on=(Dependency(job=app.depends_on),) if app.depends_on else (),
     )
     return Job(id=app.name, task_groups=(group,))
+
+
+def as_system_job(job):
+    groups = (
+        replace(group, count=min(group.count, 1), spreads=(), migrate=None, reschedule_policy=None)
+        for group in job.task_groups
+    )
+    return replace(job, type=JobType.SYSTEM, task_groups=tuple(groups))
 
 
 def competing_job(nodes):
