@@ -270,7 +270,9 @@ class _System:
                 full.append(row)
                 placed.failed += 1
         self.outcome.add(group.name, placed)
-        nothing = not (view.ranker.mask.any() or decision.ignored or decision.stops or self.only)
+        # a routed group that no node suits keeps its old instances, so the user must hear why
+        is_leaving = bool(decision.stops) and not group.routed
+        nothing = not (view.ranker.mask.any() or decision.ignored or is_leaving or self.only)
         if full or nothing:
             self._report(group, view, missing, full)
         if placed.over_quota:

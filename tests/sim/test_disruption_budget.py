@@ -458,3 +458,16 @@ async def test_a_drain_outlasts_a_restart_of_the_agent(user, drain_at_s):
     await user.drain(before[0])
     await user.until_gone(before)
     assert user.fewest == 2
+
+
+@pytest.mark.thorough
+@story(replace(QUICK, deadline_s=300))
+async def test_the_restart_of_a_broken_job_does_not_delay_its_correction(user):
+    user.world.broken_paths.add("/health")
+    # to the checkers, instances that respond are not broken
+    user.observer.on_sample.clear()
+    user.world.on_stop_signal.clear()
+    await asyncio.sleep(5)
+    await user.restart(user.app, timeout_s=60)
+    await user.deploy(user.app, check_path="/repaired")
+    await user.until(lambda: len(user.reached()) == 3, limit_s=60)

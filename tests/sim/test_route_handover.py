@@ -166,7 +166,9 @@ def on_nodes(pattern, **changes):
 @story(SHOP)
 async def test_a_system_job_leaves_its_nodes_when_the_remaining_ones_serve(user, target, release):
     await begin_as_system_job(user, on_nodes("node[12]"))
-    await user.run_job(as_system_job(on_nodes("typo")))
+    typo = as_system_job(on_nodes("typo"))
+    assert (await user.call(api.JOB_PLAN, api.JobPlanRequest(job=typo))).failed_tg_allocs
+    await user.run_job(typo)
     await asyncio.sleep(20)
     assert user.fewest == 2
     await user.run_job(as_system_job(on_nodes(target, release=release)))

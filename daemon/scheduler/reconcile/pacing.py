@@ -76,11 +76,12 @@ class Pacing:
             self._decision.postpone_in_place({alloc.id for alloc in with_new_checks} - chosen)
 
     def _give_up_unproven(self, budget: Budget, outdated: list[Allocation]) -> None:
-        """The correction of a version that has never worked does not wait for that version's `healthy_deadline`."""
+        """A correction does not wait for the `healthy_deadline` of a version that has never worked, or is all down."""
+        is_down = not any(map(self.is_serving, outdated))
         stable = {version.version for version in self._input.old_jobs if version.stable}
         for alloc in outdated:
             is_unproven = alloc.job_version not in stable and not alloc.is_healthy
-            if is_unproven and budget.status(alloc) is Availability.STARTING:
+            if (is_unproven or is_down) and budget.status(alloc) is Availability.STARTING:
                 budget.set_status(alloc, Availability.FAILING)
 
     def repairs(self, allocs: Iterable[Allocation]) -> list[Allocation]:
