@@ -41,8 +41,18 @@ def group_availability(
 class Assessor:
     """Judges the instances of one group at one moment. Outlines of their allocations are enough."""
 
-    def __init__(self, state: State, job: Job, group: TaskGroup, purpose: Purpose, now_ns: int) -> None:
+    def __init__(
+        self,
+        state: State,
+        job: Job,
+        group: TaskGroup,
+        purpose: Purpose,
+        now_ns: int,
+        absent: set[str] | None = None,
+    ) -> None:
+        """`absent`: from `absent_nodes`, for a caller that judges the whole cluster."""
         self._state = state
+        self._is_absent = self._look_up_absence if absent is None else absent.__contains__
         self._job = job
         self._group = group
         self._purpose = purpose
@@ -75,9 +85,11 @@ class Assessor:
 
     def _judge(self, allocs: list[Allocation]) -> GroupAvailability:
         is_system = self._job.type is JobType.SYSTEM
-        instances = {}
+        instances = dict.fromkeys(self._proven(allocs), Availability.AVAILABLE)
         wanted = self._group.count
         for alloc in allocs:
+            if alloc.id in instances:
+                continue
             if alloc.terminal:
                 has_completed = alloc.client_status is ClientStatus.COMPLETE and not alloc.server_terminal
                 if has_completed and (self._group.may_complete or self._group.once):
@@ -95,6 +107,24 @@ class Assessor:
             }
         return GroupAvailability(wanted=wanted, instances=instances, absent_ingress=absent_ingress)
 
+    def _proven(self, allocs: list[Allocation]) -> list[str]:
+        """A shortcut with the same result as `of`: without checks or restarts, a verdict of health stays true."""
+        if self._restarted or self._grants or self._group.has_checks:
+            return []
+        version = self._job.version
+        return [
+            alloc.id
+            for alloc in allocs
+            if alloc.is_healthy
+            and alloc.job_version == version
+            and not (alloc.server_terminal or alloc.is_canary or alloc.desired_transition.migrate)
+            and not self._is_absent(alloc.node_id)
+        ]
+
+    def _look_up_absence(self, node_id: str) -> bool:
+        node = self._state.node(node_id)
+        return node is None or node.is_absent
+
     def _restarting_ingress(self) -> str:
         """The name of an ingress node whose proxy keeps its last instances, because its agent is restarting."""
         nodes = filter(None, map(self._state.node, self._state.routes.settings.approved))
@@ -102,10 +132,9 @@ class Assessor:
 
     def of(self, alloc: Allocation) -> Availability:
         """The availability of an allocation that is not terminal."""
-        node = self._state.node(alloc.node_id)
-        if node is None or node.is_absent or alloc.client_status is ClientStatus.UNKNOWN:
+        if self._is_absent(alloc.node_id) or alloc.client_status is ClientStatus.UNKNOWN:
             return Availability.SUSPECTED
-        if alloc.desired_transition.migrate:
+        if alloc.desired_transition.migrate and (node := self._state.node(alloc.node_id)) is not None:
             is_past_deadline = node.drain_strategy is None and not node.ready
             if is_past_deadline or alloc.desired_transition.by_user:
                 return Availability.STOPPING
@@ -206,6 +235,11 @@ class Assessor:
             return self._group
         version = self._state.job_version(*self._job.key, alloc.job_version) or self._job
         return version.group(alloc.task_group) or self._group
+
+
+def absent_nodes(state: State) -> set[str]:
+    """The ids of the nodes whose allocations may only seem healthy."""
+    return {node.id for node in state.nodes() if node.is_absent}
 
 
 def unrouted_checked_services(group: TaskGroup) -> set[str]:

@@ -127,7 +127,7 @@ class Group:
         for block, tally in self.spreads:
             is_open = np.ones(block.size + 1, dtype=np.bool_)
             is_open[list(_closed(block, tally, source, must_improve=block is improved))] = False
-            mask = mask & is_open[block.counter_of]
+            mask = mask & is_open.take(block.counter_of)
         return mask
 
     def key(self, source: int, improved: SpreadBlock | None = None) -> Hashable:

@@ -22,6 +22,7 @@ from numpy.typing import NDArray
 
 from daemon.fleet.columns import Ints, Mask, true_rows
 from daemon.fleet.tracker import FleetTracker
+from daemon.health.availability import absent_nodes
 from daemon.model.rebalance import EVEN, PACK, REPAIR, Load, NodeLoad, PlannedMove, RebalancePlan
 from daemon.scheduler.rank.spread import SpreadBlock
 from daemon.scheduler.rebalance.groups import EPSILON, Group, Tally
@@ -76,12 +77,15 @@ class LocalSearch:
     def read(self, now_ns: int) -> None:
         """Find the allocations that may move."""
         row_of = self.fleet.row_of
+        absent = absent_nodes(self.state)
         for job in sorted(self.state.jobs(), key=lambda job: job.key):
             live = live_by_group(self.state, job)
             rows = {name: [row_of[each.node_id] for each in allocs] for name, allocs in live.items()}
             shared: dict[str, Tally] = {}
             for name, allocs in live.items():
-                found = movable(self.state, job, allocs, now_ns, is_automatic=self.is_automatic)
+                found = movable(
+                    self.state, job, allocs, now_ns, is_automatic=self.is_automatic, absent=absent
+                )
                 self.staying[found.reason] += len(allocs) - len(found.allocs)
                 if found.reason == SYSTEM:
                     np.subtract.at(self.work, rows[name], 1)
@@ -217,7 +221,7 @@ class LocalSearch:
                 self.port_free[port][self.working.rows_with_port(port)] = False
             mask &= self.port_free[port]
         loads: NDArray[np.float64] = self.load + self.sizes(*group.ask[:2])
-        loads[~mask] = math.inf
+        np.putmask(loads, ~mask, math.inf)
         return loads
 
     def _best(

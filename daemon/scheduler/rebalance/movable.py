@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import NamedTuple
 
 from daemon.health.availability import Assessor, Purpose
@@ -29,15 +30,23 @@ class Movable(NamedTuple):
 
 def live_by_group(state: State, job: Job) -> dict[str, list[Allocation]]:
     """The outlines of a job's allocations that shall run."""
-    found: dict[str, list[Allocation]] = {}
+    found: defaultdict[str, list[Allocation]] = defaultdict(list)
     for alloc in state.alloc_outlines(*job.key):
         if not alloc.terminal:
-            found.setdefault(alloc.task_group, []).append(alloc)
-    return found
+            found[alloc.task_group].append(alloc)
+    return dict(found)
 
 
-def movable(state: State, job: Job, live: list[Allocation], now_ns: int, *, is_automatic: bool) -> Movable:
-    """`live`: those of one group, at least one."""
+def movable(
+    state: State,
+    job: Job,
+    live: list[Allocation],
+    now_ns: int,
+    *,
+    is_automatic: bool,
+    absent: set[str] | None = None,
+) -> Movable:
+    """`live`: those of one group, at least one. `absent`: see `Assessor`."""
     if job.type != JobType.SERVICE:
         return Movable(SYSTEM if job.type == JobType.SYSTEM else "batch work")
     group, deployment = job.group(live[0].task_group), state.latest_deployment(*job.key)
@@ -46,16 +55,17 @@ def movable(state: State, job: Job, live: list[Allocation], now_ns: int, *, is_a
         return Movable("unfinished deployment")
     if reason := _pinned(job, group):
         return Movable(reason)
-    availability = Assessor(state, job, group, Purpose.MOVE, now_ns).of_group(live)
+    availability = Assessor(state, job, group, Purpose.MOVE, now_ns, absent).of_group(live)
     instances = availability.instances
     budget = Budget(availability)
+    available = Availability.AVAILABLE
     healthy = []
     for alloc in live:
         if alloc.overlaps in instances:
             budget.remove(alloc)
         elif alloc.is_leaving:
             budget.set_status(alloc, Availability.STOPPING)
-        elif instances.get(alloc.id) is Availability.AVAILABLE:
+        elif instances.get(alloc.id) is available:
             healthy.append(alloc)
     # after the count was lowered, the surplus is about to stop
     budget.wanted = max(budget.wanted, budget.counts.total())

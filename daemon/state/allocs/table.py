@@ -122,7 +122,8 @@ class AllocTable:
             first = replace(self._as_placed(entry, 0), name="", node_name="")
             codes, positions = memoryview(entry.codes).cast("I"), memoryview(entry.facts.node_rows).cast("I")
             for row, position in enumerate(positions):
-                if (patch := self.patches.get(entry.number << ROW_BITS | row)) is not None:
+                slot = entry.number << ROW_BITS | row
+                if (patch := self.patches.shards[slot % SLOT_SHARDS].get(slot)) is not None:
                     yield replace(
                         first,
                         id=entry.facts.alloc_id(row),
