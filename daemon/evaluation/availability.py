@@ -25,7 +25,7 @@ def with_availability(state: State, item: EvalInput) -> EvalInput:
         return item
     by_group: defaultdict[str, list[Allocation]] = defaultdict(list)
     for alloc in item.allocs:
-        if not alloc.server_terminal:
+        if not alloc.server_terminal or (job.type is JobType.SYSTEM and alloc.awaits_volume):
             by_group[alloc.task_group].append(alloc)
     handing_over = [
         group

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 
+from daemon.health.vacancies import vacant_nodes
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
@@ -100,6 +101,7 @@ class Assessor:
         if is_system:
             # nothing can replace an instance on a silent node
             wanted = sum(status is not Availability.SUSPECTED for status in instances.values())
+            wanted += len(vacant_nodes(self._state, self._job, self._group, allocs, self._now_ns))
         absent_ingress = self._restarting_ingress() if self._is_routed else ""
         if absent_ingress:
             instances |= {

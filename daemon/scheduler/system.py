@@ -160,8 +160,9 @@ class _System:
         deployment: DeploymentLimits,
         decision: GroupDecision,
         destructive: list[Allocation],
+        new: int,
     ) -> None:
-        """Choose which of the destructive updates begin now, and which of them are canaries."""
+        """Choose which updates begin now, and which of them are canaries. `new`: the nodes that get an instance."""
         held = [
             alloc
             for alloc in self.input.allocs
@@ -180,6 +181,7 @@ class _System:
         staying = self.handover.staying(group, [*destructive, *decision.in_place])
         candidates = [alloc for alloc in destructive if alloc.id not in staying]
         pacing = Pacing(self.input, group, decision)
+        pacing.expect(new)
         decision.destructive = [
             Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
             for alloc in pacing.updates(candidates, budget)
@@ -219,19 +221,19 @@ class _System:
     ) -> None:
         deployment = self.deployments.group(group)
         outdated = len(destructive) + len(decision.in_place)
-        self._roll(group, deployment, decision, destructive)
         view = self.placer.view(group, self.everywhere)
         metric = build_metric(view, with_scores=False)
         full: list[int] = []
         rows = np.flatnonzero(missing & view.ranker.mask).tolist()
         changing = self.placer.at(group, view.ranker, metric, placed)
+        new = int((view.ranker.left[rows] > 0).sum())
+        new = changing.quota.fitting(new) if changing.quota else new
+        self._roll(group, deployment, decision, destructive, new)
         if not self.only:
-            new = int((view.ranker.left[rows] > 0).sum())
-            total = outdated + (changing.quota.fitting(new) if changing.quota else new)
             self.deployments.begin(
                 group.name,
                 deployment,
-                total,
+                outdated + new,
                 ran=any(alloc.job_spec_index == self.job.job_modify_index for alloc in self.input.allocs),
                 changing=outdated > 0,
             )

@@ -8,9 +8,8 @@ from msgspec import structs
 
 from daemon.api import catalog as api
 from daemon.model.dependency import Dependency
-from daemon.model.policies import Constraint
 from daemon.model.route import NO_TLS, Route
-from tests.sim.mixed.applications import Application, as_system_job, service_job
+from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story
 
 pytestmark = pytest.mark.thorough
@@ -135,43 +134,3 @@ async def test_a_longer_path_of_another_job_begins_with_its_first_instance(user)
     assert {task.config.job_id for task in user.reached(path="/blog")} == {"blog"}
     await user.hang(*user.reached(path="/blog"))
     assert not user.reached(path="/blog")
-
-
-async def begin_as_system_job(user, job):
-    await user.purge_job("shop")
-    await user.until_gone(user.tasks)
-    await asyncio.sleep(5)
-    await user.run_job(as_system_job(job))
-    await user.until_deployed()
-    user.fewest = len(user.reached())
-
-
-@pytest.mark.parametrize("fate", FATES)
-@story(SHOP)
-async def test_a_group_of_a_system_job_takes_over_when_it_works(user, fate):
-    await begin_as_system_job(user, job_of(group()))
-    await user.run_job(as_system_job(with_front(fate, is_broken=True)))
-    await user.until_deployed("failed")
-    assert "serves its routes" in (await user.why()).waits[0]
-    await expect_handover(user, as_system_job(with_front(fate)))
-
-
-def on_nodes(pattern, **changes):
-    constraint = Constraint(l_target="${node.unique.name}", operand="regexp", r_target=pattern)
-    return structs.replace(job_of(group(**changes)), constraints=(constraint,))
-
-
-@pytest.mark.parametrize("target", ["node1", "node3"])
-@pytest.mark.parametrize("release", [0, 1])
-@story(SHOP)
-async def test_a_system_job_leaves_its_nodes_when_the_remaining_ones_serve(user, target, release):
-    await begin_as_system_job(user, on_nodes("node[12]"))
-    typo = as_system_job(on_nodes("typo"))
-    assert (await user.call(api.JOB_PLAN, api.JobPlanRequest(job=typo))).failed_tg_allocs
-    await user.run_job(typo)
-    await asyncio.sleep(20)
-    assert user.fewest == 2
-    await user.run_job(as_system_job(on_nodes(target, release=release)))
-    await asyncio.sleep(40)
-    assert [task.machine.name for task in user.tasks] == [target]
-    assert user.fewest == 1

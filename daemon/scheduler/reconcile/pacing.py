@@ -49,6 +49,11 @@ class Pacing:
         """Note that a stop waits for other instances."""
         self._decision.budget_wait = disruption
 
+    def expect(self, additional: int) -> None:
+        """A system group grows by so many instances in this pass."""
+        if self._updates is not None:
+            self._updates.wanted += additional
+
     def forget_stopped(self) -> None:
         """Leave out the instances that the pass has stopped so far."""
         for budget in filter(None, (self._updates, self._moves)):

@@ -7,10 +7,12 @@ from collections.abc import Iterable, Iterator
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
+from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
+from daemon.model.enums import JobType
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
@@ -23,8 +25,6 @@ BACKUP_RETRY_NS = 3600 * NS_PER_S
 MOVE_RETRY_NS = 300 * NS_PER_S
 #: how long a scheduled backup waits for the disruption budget.
 BACKUP_WAIT_NS = 3600 * NS_PER_S
-#: between two moves of drains, so that the scheduler has placed the jobs of the first.
-_SETTLE_NS = 2 * NS_PER_S
 _RETURNING = (Availability.STARTING, Availability.SETTLING)
 
 
@@ -82,7 +82,9 @@ def blocking_groups(
         budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
         # the instances that share a volume can only stop together
         max_parallel = max(migrate_rules(group).max_parallel, len(allocs))
-        absent = _absent_replicas(state, job, group, budget, now_ns) - {alloc.index for alloc in allocs}
+        absent = _absent_replicas(state, job, group, budget, now_ns) - {
+            _replica(job, alloc) for alloc in allocs
+        }
         if is_overdue:
             is_allowed = not absent
         else:
@@ -94,39 +96,31 @@ def blocking_groups(
     return blocking
 
 
-def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, now_ns: int) -> set[int]:
-    """The indexes of the instances that a volume operation has stopped, and that are still on their way back."""
-    allocs = {alloc.id: alloc for alloc in state.allocs_by_job(*job.key, brief=True)}
+def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, now_ns: int) -> set[str]:
+    """The instances that a volume operation has stopped, and that are still on their way back."""
+    allocs = [alloc for alloc in state.allocs_by_job(*job.key, brief=True) if alloc.task_group == group.name]
+    history: defaultdict[str, list[Allocation]] = defaultdict(list)
+    for alloc in sorted(allocs, key=lambda alloc: alloc.create_index):
+        history[_replica(job, alloc)].append(alloc)
     absent = set()
-    for alloc in allocs.values():
-        if alloc.task_group != group.name or alloc.desired_description != STOPPED_FOR_VOLUME:
-            continue
-        if (successor := allocs.get(alloc.next_allocation)) is not None:
-            is_absent = (
-                not successor.is_healthy
-                and not successor.is_unhealthy
-                and budget.status(successor) in _RETURNING
-            )
-        else:
-            volumes = state.volumes.asked_for(job, group, alloc.node_id, alloc.index)
-            is_absent = any(_is_busy(volume, now_ns) for _, volume in volumes)
-        if is_absent:
-            absent.add(alloc.index)
+    for replica, (*earlier, newest) in history.items():
+        was_stopped = bool(earlier) and earlier[-1].desired_description == STOPPED_FOR_VOLUME
+        is_judged = newest.is_healthy or newest.is_unhealthy
+        is_returning = was_stopped and not is_judged and budget.status(newest) in _RETURNING
+        if is_returning or waits_for_volume(state, job, group, newest, now_ns):
+            absent.add(replica)
     return absent
 
 
-def _is_busy(volume: DynamicVolume, now_ns: int) -> bool:
-    """Whether it is offline, or was so too recently for the scheduler to have placed its users again."""
-    operation = volume.operation
-    if operation is None or not operation.jobs:
-        return False
-    return volume.is_offline or now_ns < operation.modify_time_ns + _SETTLE_NS
+def _replica(job: Job, alloc: Allocation) -> str:
+    """What an allocation has in common with its replacements."""
+    return alloc.node_id if job.type is JobType.SYSTEM else alloc.name
 
 
 def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVolume | None:
     """The volume to move now. Only one move runs at a time, so one whose users may stop comes first."""
     moves = [each.operation for each in state.volumes.all() if each.operation and each.operation.kind == MOVE]
-    if any(each.steps or now_ns < each.modify_time_ns + _SETTLE_NS for each in moves):
+    if any(each.steps or now_ns < each.modify_time_ns + SETTLE_NS for each in moves):
         return None
     volumes = list(_to_drain(state, node_ids, now_ns))
     for volume in volumes:
