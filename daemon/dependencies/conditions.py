@@ -11,12 +11,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from daemon.dependencies.reverts import was_done_before
-from daemon.health.availability import Assessor, Purpose
+from daemon.health.availability import Assessor, Purpose, handing_over
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.classify import did_its_work, stays_complete
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
@@ -68,7 +67,8 @@ def unmet(
     # after a failed deployment, the older version is what there is
     ready = running
     if is_own and (deployment is None or deployment.active):
-        ready = [*current, *_handing_over(state, job, group, running)]
+        # the update of an old instance may wait for the very group that asks
+        ready = [*current, *handing_over(state, job, group, running)]
     if condition == "healthy":
         judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
         assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
@@ -79,14 +79,6 @@ def unmet(
         ]
     ready = [*ready, *(alloc for alloc in allocs if stays_complete(group, alloc))]
     return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
-
-
-def _handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:
-    """Those whose update waits until another group serves their routes. That group must not wait for the update."""
-    older = {alloc.job_version for alloc in allocs} - {job.version}
-    versions = filter(None, (state.job_version(*job.key, number) for number in older))
-    numbers = {old.version for old in versions if successor_groups(old, group.name, job)}
-    return [alloc for alloc in allocs if alloc.job_version in numbers]
 
 
 def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> Unmet | None:

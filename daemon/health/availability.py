@@ -7,7 +7,7 @@ no look at their compressed task states. The cost depends on the size of the gro
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
 from daemon.health.vacancies import vacant_nodes
@@ -16,6 +16,7 @@ from daemon.model.disruption import Availability, Grant, GroupAvailability
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
+from daemon.model.route_changes import successor_groups
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.tasks import TaskState
 from daemon.state.state import State
@@ -107,7 +108,18 @@ class Assessor:
             instances |= {
                 key: Availability.SETTLING for key, status in instances.items() if status.is_serving
             }
-        return GroupAvailability(wanted=wanted, instances=instances, absent_ingress=absent_ingress)
+        return GroupAvailability(
+            wanted=wanted,
+            instances=instances,
+            absent_ingress=absent_ingress,
+            handing_over=self._handing_over(allocs),
+        )
+
+    def _handing_over(self, allocs: list[Allocation]) -> tuple[str, ...]:
+        # a deployment has its own rule for them, and ends the handover
+        if self._purpose is Purpose.UPDATE or len(self._job.task_groups) == 1:
+            return ()
+        return tuple(alloc.id for alloc in handing_over(self._state, self._job, self._group, allocs))
 
     def _proven(self, allocs: list[Allocation]) -> list[str]:
         """A shortcut with the same result as `of`: without checks or restarts, a verdict of health stays true."""
@@ -237,6 +249,21 @@ class Assessor:
             return self._group
         version = self._state.job_version(*self._job.key, alloc.job_version) or self._job
         return version.group(alloc.task_group) or self._group
+
+
+def governing_version(state: State, job: Job, alloc: Allocation) -> Job:
+    """The job, or the allocation's version of it if its group only runs until it has handed over its routes."""
+    if job.running_group(alloc.task_group) is not None:
+        return job
+    return state.job_version(*job.key, alloc.job_version) or job
+
+
+def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:
+    """Those of a group's allocations that still have a route which the job has moved to another group."""
+    older = {alloc.job_version for alloc in allocs} - {job.version}
+    versions = filter(None, (state.job_version(*job.key, number) for number in older))
+    numbers = {old.version for old in versions if successor_groups(old, group.name, job)}
+    return [alloc for alloc in allocs if alloc.job_version in numbers]
 
 
 def absent_nodes(state: State) -> set[str]:

@@ -37,6 +37,7 @@ class Budget:
     def __init__(self, group: GroupAvailability) -> None:
         self.wanted = group.wanted
         self.absent_ingress = group.absent_ingress
+        self._handing_over = frozenset(group.handing_over)
         self._instances = dict(group.instances)
         self.counts = Counter(self._instances.values())
 
@@ -88,6 +89,8 @@ class Budget:
 
     def may_stop(self, alloc: Allocation, max_parallel: int, *, awaits_starts: bool = False) -> bool:
         """Whether this one instance may stop now."""
+        if max_parallel < self.wanted and self._is_last_of_route(alloc):
+            return False
         match self.status(alloc):
             case None:
                 return True
@@ -100,6 +103,12 @@ class Budget:
                 # it may be about to serve, so the group must be able to do without it
                 return not awaits_starts and self.spare(max_parallel) >= 0
 
+    def _is_last_of_route(self, alloc: Allocation) -> bool:
+        if alloc.id not in self._handing_over or self.status(alloc) in (None, Availability.FAILING):
+            return False
+        others = (self._instances.get(other) for other in self._handing_over if other != alloc.id)
+        return Availability.AVAILABLE not in others
+
     def __str__(self) -> str:
         """For example: `2 of 3 instances are available (1 failing)`."""
         if self.absent_ingress:
@@ -109,6 +118,8 @@ class Budget:
         gaps = [f"{self.counts[status]} {word}" for status, word in _WORDS.items() if self.counts[status]]
         if (missing := self.wanted - len(self._instances)) > 0:
             gaps.append(f"{missing} missing")
+        if routed := len(self._handing_over & self._instances.keys()):
+            gaps.append(f"{routed} with a route that another group has not taken over")
         total = max(self.wanted, len(self._instances))
         text = f"{self.counts[Availability.AVAILABLE]} of {total} instances are available"
         return f"{text} ({', '.join(gaps)})" if gaps else text

@@ -37,7 +37,7 @@ def _is_changed(old_job: Job | None, new_job: Job, group_name: str) -> bool:
         or _facts(tables.JOB, old_job) != _facts(tables.JOB, new_job)
         or _facts(tables.GROUP, old) != _facts(tables.GROUP, new)
         or _service_facts(old) != _service_facts(new)
-        or (_has_no_spare(new_job, new) and changes_checks(old_job, new_job, group_name))
+        or (relies_on_surge(new_job, new) and changes_checks(old_job, new_job, group_name))
         or any(replaces_task(old_job, new_job, group_name, task.name) for task in new.tasks)
     )
 
@@ -62,7 +62,7 @@ def _checks(group: TaskGroup) -> list[tuple[Any, ...]]:
     ]
 
 
-def _has_no_spare(job: Job, group: TaskGroup) -> bool:
+def relies_on_surge(job: Job, group: TaskGroup) -> bool:
     """Whether all instances are updated at once, so that the group relies on additional ones to stay available."""
     rules = group.update
     if rules is None or job.type is not JobType.SERVICE:

@@ -51,6 +51,8 @@ class GroupAvailability(Wire, frozen=True, kw_only=True):
     instances: dict[str, Availability]
     #: an ingress node that would not learn of a stop now. Meanwhile, no instance is more than settling.
     absent_ingress: str = ""
+    #: only these instances still serve a route that is moving to another group.
+    handing_over: tuple[str, ...] = ()
 
 
 class Grant(Wire, frozen=True, kw_only=True):

@@ -471,3 +471,36 @@ async def test_the_restart_of_a_broken_job_does_not_delay_its_correction(user):
     await user.restart(user.app, timeout_s=60)
     await user.deploy(user.app, check_path="/repaired")
     await user.until(lambda: len(user.reached()) == 3, limit_s=60)
+
+
+BLUE_GREEN = replace(QUICK, canaries=3, max_parallel=3)
+
+
+@pytest.mark.thorough
+@story(BLUE_GREEN)
+async def test_a_blue_green_job_is_reverted_without_a_gap_or_a_promotion(user):
+    await user.perform(operations.promote_canary)
+    await user.until_deployed()
+    await user.call(api.JOB_REVERT, api.JobRevertRequest(job_id="shop", job_version=0))
+    await user.until_deployed()
+    await user.until(lambda: [task.config.env["RELEASE"] for task in user.tasks] == ["0"] * 3)
+    assert user.fewest > 0
+
+
+@pytest.mark.thorough
+@story(BLUE_GREEN)
+async def test_a_rolling_template_of_a_blue_green_job_restarts_one_instance_at_a_time(user):
+    await template(user)
+    assert user.fewest == 2
+
+
+@pytest.mark.thorough
+@story(QUICK)
+async def test_the_templates_of_a_group_stay_current_after_its_renaming_has_failed(user):
+    before = user.tasks
+    await user.deploy(QUICK, group="renamed", is_broken=True)
+    await user.until_deployed("failed")
+    user.world.on_stop_signal.clear()
+    await user.perform(operations.change_variable)
+    await user.until_gone(before)
+    assert user.fewest == 2

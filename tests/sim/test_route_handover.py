@@ -10,6 +10,7 @@ from daemon.api import catalog as api
 from daemon.model.dependency import Dependency
 from daemon.model.route import NO_TLS, Route
 from tests.sim.mixed.applications import Application, service_job
+from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story
 
 pytestmark = pytest.mark.thorough
@@ -134,3 +135,18 @@ async def test_a_longer_path_of_another_job_begins_with_its_first_instance(user)
     assert {task.config.job_id for task in user.reached(path="/blog")} == {"blog"}
     await user.hang(*user.reached(path="/blog"))
     assert not user.reached(path="/blog")
+
+
+@story(replace(SHOP, count=2))
+async def test_the_last_instance_with_the_route_is_neither_restarted_nor_moved(user):
+    await user.run_job(with_front({"count": 2, "release": 1}, is_broken=True))
+    await user.until_deployed("failed")
+    # the checker of the budget knows only jobs with one group
+    user.world.on_stop_signal.clear()
+    [last] = user.reached()
+    with pytest.raises(Refused):
+        await user.restart(SHOP, timeout_s=40, group="group")
+    await user.drain(last)
+    await asyncio.sleep(40)
+    assert last.responds
+    assert "1 with a route that another group has not taken over" in str((await user.why()).waits)

@@ -107,3 +107,27 @@ async def test_a_restart_spares_the_last_instance_while_the_others_keep_failing(
     with pytest.raises(Refused):
         await user.restart(SHOP, timeout_s=60)
     assert survivor.responds
+
+
+@pytest.mark.parametrize("reschedule", [False, True])
+@story(SHOP)
+async def test_a_restart_takes_one_node_after_the_other(user, reschedule):
+    await begin_as_system_job(user, job_of(group()))
+    before = user.tasks
+    await user.restart(SHOP, timeout_s=60, reschedule=reschedule)
+    assert not any(task.is_running for task in before)
+    assert user.fewest == 2
+
+
+@story(SHOP)
+async def test_drains_wait_for_the_instance_that_remains_unless_none_does(user):
+    await begin_as_system_job(user, job_of(group()))
+    await user.run_job(as_system_job(job_of(group(release=1))))
+    await user.until(lambda: len(user.reached()) == 2)
+    drained = user.reached()
+    for task in drained:
+        await user.drain(task)
+    await user.until_gone(drained)
+    assert user.fewest == 1
+    await user.drain(user.tasks[0])
+    await user.until_gone(user.tasks)

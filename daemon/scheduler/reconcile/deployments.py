@@ -18,12 +18,13 @@ from dataclasses import dataclass, field
 import msgspec
 from msgspec.structs import replace
 
+from daemon.jobspec.updates import relies_on_surge
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, words_of
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.policies import UpdateStrategy
+from daemon.model.policies import START_FIRST, UpdateStrategy
 
 DONE = "all allocations of every group are placed and healthy"
 JOB_STOPPED = "the job was stopped"
@@ -175,8 +176,11 @@ class Deployments:
         """What the deployment permits in one group."""
         strategy, current = strategy_of(group, batch=self.batch), self.current
         if strategy is not None and self.job is not None and self.job.reverts_to >= 0:
-            # a version that is known to be good needs no canaries
-            strategy = replace(strategy, canary=0)
+            # nobody needs to test a version that is known to be good, but canaries may be what avoids an outage
+            if strategy.canary and strategy.order != START_FIRST and relies_on_surge(self.job, group):
+                strategy = replace(strategy, auto_promote=True)
+            else:
+                strategy = replace(strategy, canary=0)
         if current is None:
             return DeploymentLimits(strategy, retried_id=self.retried_id)
         return DeploymentLimits(

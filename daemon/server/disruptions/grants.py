@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.health.availability import Purpose, group_availability, is_outstanding
+from daemon.health.availability import Purpose, governing_version, group_availability, is_outstanding
 from daemon.health.budget import Budget
+from daemon.jobspec.updates import relies_on_surge
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import BUDGET_SINCE, Availability, Disruption, Grant
 from daemon.model.errors import Conflict
@@ -72,13 +73,15 @@ class Grants:
         alloc = state.alloc(alloc_id)
         if alloc is None or (job := state.job(alloc.namespace, alloc.job_id)) is None:
             return True
-        group = job.running_group(alloc.task_group)
-        if group is None:
-            # it serves until its routes are handed over, and then stops anyway
+        job = governing_version(state, job, alloc)
+        if (group := job.group(alloc.task_group)) is None:
             return False
         max_parallel = (group.update or UpdateStrategy()).max_parallel
         if not max_parallel:
             return True
+        if relies_on_surge(job, group):
+            # that max_parallel is meant for deployments, which start other instances first
+            max_parallel = 1
         if self.restart_budget(job, group).may_stop(alloc, max_parallel):
             return await self.grant([alloc])
         self.waits.note(job.key, group.name, Disruption.TEMPLATE, self._context.clock.now_ns())

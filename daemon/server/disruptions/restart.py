@@ -14,7 +14,7 @@ from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode, encode
 from daemon.model.disruption import Availability, Grant
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
 from daemon.model.restart import ALL_AT_ONCE, has_restarted, read_batch_size, to_restart
@@ -154,6 +154,9 @@ class Restart:
         group = self.job.group(alloc.task_group)
         if group is None:
             return True
+        if alloc.terminal and self.job.type is JobType.SYSTEM:
+            node = self.state.node(alloc.node_id)
+            return node is None or not node.ready or not alloc.awaits_replacement
         if alloc.terminal:
             return alloc.index >= group.count or not alloc.awaits_replacement or self._is_given_up(alloc)
         if alloc.id == member.alloc_id:
@@ -183,7 +186,14 @@ class Restart:
         alloc = self.state.alloc(alloc_id)
         while alloc is not None and alloc.next_allocation:
             alloc = self.state.alloc(alloc.next_allocation)
-        return alloc if alloc is not None and self._is_own(alloc) else None
+        if alloc is None or not self._is_own(alloc):
+            return None
+        if alloc.terminal and self.job.type is JobType.SYSTEM:
+            # its replacement is not linked to it
+            on_node = filter(self._is_own, self.state.allocs_by_node(alloc.node_id))
+            same = (other for other in on_node if other.task_group == alloc.task_group)
+            return max(same, key=lambda other: other.create_index, default=alloc)
+        return alloc
 
     def _is_own(self, alloc: Allocation) -> bool:
         return (alloc.namespace, alloc.job_id) == self.job.key

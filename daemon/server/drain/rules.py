@@ -8,7 +8,7 @@ marked allocation, with the stop and the placement in one plan.
 - Batch work may finish until the deadline; then it is stopped for good.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
-- System work is marked when everything else has ended.
+- System work is marked when everything else has ended, and its routes have an instance on another node.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -20,10 +20,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from daemon.health.availability import Purpose, group_availability
+from daemon.health.availability import Purpose, governing_version, group_availability
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import NS_PER_S
+from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
@@ -84,7 +85,7 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
         if node.id in overdue:
             _force(state, node, live, result)
         else:
-            _wait(state, node, live, paced, result)
+            _wait(state, node, live, paced, result, now_ns)
         if plugins:
             result.done.pop(node.id, None)
             late = (
@@ -95,9 +96,7 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
             result.late.update(dict.fromkeys((each.namespace, each.job_id) for each in late))
     for (key, name), drainable in paced.items():
         job = state.job(*key)
-        if job is not None and job.running_group(name) is None:
-            # such a group may still serve routes that it has not handed over
-            job = state.job_version(*key, drainable[0].job_version)
+        job = job and governing_version(state, job, drainable[0])
         group = job.group(name) if job is not None else None
         if job is not None and group is not None:
             budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
@@ -158,6 +157,7 @@ def _wait(
     live: list[Allocation],
     paced: dict[tuple[JobKey, str], list[Allocation]],
     result: Step,
+    now_ns: int,
 ) -> None:
     """Collect what the migrate blocks may move. When only system work is left, the drain is done."""
     assert node.drain_strategy is not None
@@ -168,11 +168,16 @@ def _wait(
         and not has_volumes
         and not any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id))
     ):
-        if not node.drain_strategy.ignore_system_jobs:
-            for alloc in system:
+        leaving = [] if node.drain_strategy.ignore_system_jobs else system
+        needed = [alloc for alloc in leaving if _is_needed_by_routes(state, alloc, now_ns)]
+        for alloc in needed:
+            result.concerned.add((alloc.namespace, alloc.job_id))
+            result.waiting.append(((alloc.namespace, alloc.job_id), alloc.task_group))
+        if not needed:
+            for alloc in leaving:
                 _mark_once(alloc, MOVE, result)
-        result.done[node.id] = node.drain_strategy.started_at_ns
-        return
+            result.done[node.id] = node.drain_strategy.started_at_ns
+            return
     deadline = node.drain_strategy.force_deadline_ns
     if deadline:
         result.next_ns = min(result.next_ns or deadline, deadline)
@@ -183,6 +188,25 @@ def _wait(
             result.concerned.add(key)
             if not alloc.terminal:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+
+
+def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:
+    """An instance of a routed system job stays while none is available on the nodes that are not draining."""
+    job = state.job(alloc.namespace, alloc.job_id)
+    job = job and governing_version(state, job, alloc)
+    group = job.group(alloc.task_group) if job is not None else None
+    if job is None or group is None or not group.routed:
+        return False
+    budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+    if (status := budget.status(alloc)) is None or not status.is_serving:
+        return False
+    for other in state.alloc_outlines(*job.key):
+        node = state.node(other.node_id)
+        is_leaving = node is not None and node.drain_strategy is not None
+        if is_leaving and budget.status(other) not in (None, Availability.SUSPECTED):
+            budget.remove(other)
+            budget.wanted -= 1
+    return budget.wanted > 0 and not budget.counts[Availability.AVAILABLE]
 
 
 def _data_is_awaited(state: State, alloc: Allocation) -> bool:

@@ -56,6 +56,7 @@ class Application:
     release: int = 0
     is_broken: bool = False
     canaries: int = 0
+    max_parallel: int = 1
     auto_revert: bool = False
     order: str = STOP_FIRST
     paths: tuple[str, ...] = ("/",)
@@ -100,6 +101,7 @@ def service_job(app):
     update = UpdateStrategy(
         progress_deadline_ns=2 * app.deadline_s * SECOND,
         canary=app.canaries,
+        max_parallel=app.max_parallel,
         auto_revert=app.auto_revert,
         **pacing,
     )
