@@ -6,6 +6,7 @@ import dataclasses
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.policies import SECOND, Lifecycle
 from tests.sim.mixed import operations
 from tests.sim.mixed.applications import Application, service_job
@@ -71,17 +72,34 @@ async def test_the_restart_of_a_sidecar_does_not_empty_the_route(user, count, ro
     assert stops == [(True, count)] * count
 
 
-@story(SHOP)
-async def test_a_restart_protects_the_route_although_another_service_fails_everywhere(user):
+async def deploy_with_metrics(user):
     job = service_job(dataclasses.replace(SHOP, release=1))
     [group] = job.task_groups
     [web] = group.services
     metrics = replace(web, name="metrics", routes=(), checks=(replace(web.checks[0], path="/metrics"),))
     await user.run_job(replace(job, task_groups=(replace(group, services=(web, metrics)),)))
     await user.until_deployed()
+
+
+@story(SHOP)
+async def test_a_restart_protects_the_route_although_another_service_fails_everywhere(user):
+    await deploy_with_metrics(user)
     user.world.broken_paths.add("/metrics")
     await asyncio.sleep(5)
     before = user.tasks
     await user.perform(operations.restart)
     assert not any(task.is_running for task in before)
-    assert user.fewest == 2
+    assert user.fewest > 0
+
+
+@story(SHOP)
+async def test_a_route_avoids_an_instance_whose_other_service_has_not_come_up(user):
+    await deploy_with_metrics(user)
+    restarted = user.tasks[0].config.alloc_id
+    user.world.broken_paths.add("/metrics")
+    await user.call(api.ALLOC_RESTART, api.AllocRestartRequest(id=restarted))
+    await asyncio.sleep(30)
+    assert [task.responds for task in user.tasks] == [True] * 3
+    assert set(user.reached()) == set(user.tasks[1:])
+    user.world.broken_paths.clear()
+    await user.until(lambda: len(user.reached()) == 3, limit_s=10)

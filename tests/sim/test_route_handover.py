@@ -150,3 +150,26 @@ async def test_the_last_instance_with_the_route_is_neither_restarted_nor_moved(u
     await asyncio.sleep(40)
     assert last.responds
     assert "1 with a route that another group has not taken over" in str((await user.why()).waits)
+
+
+@story(replace(SHOP, count=1, request_s=20))
+async def test_a_restart_waits_for_the_requests_of_a_route_that_has_just_moved(user):
+    [old] = user.tasks
+    await user.run_job(with_front({"count": 1, "request_s": 20}))
+    await user.until(lambda: old not in user.reached())
+    await user.restart(SHOP, timeout_s=60, group="group")
+    assert old.signalled_s >= old.busy_until_s
+
+
+@story(SHOP)
+async def test_the_restart_of_a_job_without_routes_waits_for_an_agent(user):
+    user.observer.on_sample.clear()
+    await user.run_job(job_of(unrouted()))
+    await user.until_deployed()
+    before = user.tasks
+    node = user.node_of(SHOP, 0)
+    node.machine.terminate()
+    user.world.later(20, node.boot)
+    await asyncio.sleep(1)
+    await user.restart(SHOP, timeout_s=60)
+    assert not any(task.is_running for task in before)

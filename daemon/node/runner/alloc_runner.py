@@ -237,7 +237,9 @@ class AllocRunner:
         # the servers may not know its address yet
         self.placed = placed.connected(self.placed.network) if self.placed.network else placed
         alloc = placed.alloc
-        effects = self.core.update(self._spec(placed), self._deps.now_ns())
+        effects = self.core.update(
+            self._services.with_former_routes(self._spec(placed), placed), self._deps.now_ns()
+        )
         if alloc.server_terminal:
             reason = (
                 alloc.desired_description or f"The servers set the desired status to {alloc.desired_status}"

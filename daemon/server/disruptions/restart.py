@@ -18,6 +18,7 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
 from daemon.model.restart import ALL_AT_ONCE, has_restarted, read_batch_size, to_restart
+from daemon.server.disruptions.waits import restarting_agent
 from daemon.state.state import State
 
 
@@ -107,7 +108,8 @@ class Restart:
             chosen = []
             if room := size - len(members):
                 budget = budget_of(self.job, group)
-                chosen = self._choose(budget, budget.ordered(allocs)[:room], size)
+                reachable = [alloc for alloc in allocs if not restarting_agent(self.state, alloc)]
+                chosen = self._choose(budget, budget.ordered(reachable)[:room], size)
                 if not chosen and (budget.absent_ingress or not budget.counts[Availability.SETTLING]):
                     blocked.append(name)
             members += chosen

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
+from daemon.model.alloc import Allocation
 from daemon.model.disruption import Disruption
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
@@ -68,9 +69,18 @@ class Wait(NamedTuple):
         if group is None or self.disruption is Disruption.HANDOVER:
             subject = "The removed group" if self.job.group(self.group) is None else "The group"
             return f'{subject} "{self.group}" serves its routes until its successor is available. {advice}'
+        live = (alloc for alloc in state.alloc_outlines(*self.job.key) if not alloc.terminal)
+        if agent := next(filter(None, (restarting_agent(state, alloc) for alloc in live)), ""):
+            advice = f"The agent of node {agent} is restarting. {advice}"
         purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
         budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
         return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'
+
+
+def restarting_agent(state: State, alloc: Allocation) -> str:
+    """The name of the allocation's node, while that can take no orders because its agent restarts."""
+    node = state.node(alloc.node_id)
+    return node.name if node is not None and node.restart is not None and not node.lost else ""
 
 
 class _Span(NamedTuple):

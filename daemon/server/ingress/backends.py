@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.health.availability import Assessor, Purpose
+from daemon.health.routing import is_last_resort
 from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.alloc import Allocation
 from daemon.model.connect import AUTHORITY as MESH
@@ -25,7 +25,6 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
 from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
-from daemon.model.service import Health
 from daemon.state.state import State
 
 
@@ -37,7 +36,7 @@ class Backend(NamedTuple):
     upstreams: tuple[Upstream, ...]
     #: only an older version of the job has this route, so any other job may take it.
     is_retained: bool = False
-    #: instances whose check warns. They get requests only if there is no other.
+    #: instances that get requests only if there is no other.
     fallbacks: tuple[Upstream, ...] = ()
 
     @property
@@ -103,7 +102,7 @@ class _Instances:
         self.groups: defaultdict[int, set[str]] = defaultdict(set)
         #: by route, and then by transport and `strip_path`, which are the same for all instances of a backend.
         self._upstreams: defaultdict[str, dict[tuple[Transport, bool], list[Upstream]]] = defaultdict(dict)
-        self._warning: set[Upstream] = set()
+        self._fallbacks: set[Upstream] = set()
         for alloc in state.allocs_by_job(*job.key, brief=True):
             if alloc.terminal:
                 continue
@@ -123,9 +122,8 @@ class _Instances:
             ]
             if not own or (upstream := _upstream(state, alloc, group, label)) is None:
                 continue
-            warns = own[0].status is Health.WARNING and not alloc.is_canary
-            if warns and not Assessor(state, version, group, Purpose.RESTART, now_ns=0).passes(alloc, own[0]):
-                self._warning.add(upstream)
+            if not alloc.is_canary and is_last_resort(state, version, group, alloc, own[0]):
+                self._fallbacks.add(upstream)
             for route in service.routes:
                 kind = (_transport(job, group, route), route.strip_path)
                 self._upstreams[route.id].setdefault(kind, []).append(upstream)
@@ -138,8 +136,8 @@ class _Instances:
         choices = []
         for transport, strip_path in (declared, *kinds):
             usable = sorted(kinds.get((transport, strip_path), ()))
-            upstreams = tuple(upstream for upstream in usable if upstream not in self._warning)
-            fallbacks = tuple(upstream for upstream in usable if upstream in self._warning)
+            upstreams = tuple(upstream for upstream in usable if upstream not in self._fallbacks)
+            fallbacks = tuple(upstream for upstream in usable if upstream in self._fallbacks)
             backend = Backend(claim, transport, upstreams, fallbacks=fallbacks)
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
         return max(choices, key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served))

@@ -12,14 +12,14 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from daemon.model.route import REQUEST_DRAIN_NS
+from daemon.model.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
 from daemon.model.service import ALLOC_MODES, ServiceInstance
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.records import AllocPhase, Phase
-from daemon.node.runner.specs import Role
+from daemon.node.runner.specs import AllocSpec, Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
 from daemon.node.services.connections import routed_listeners
@@ -62,6 +62,9 @@ class ServiceHook:
         self._running: dict[str, ServiceCheck] = {}
         #: the events that were added, with the ids of their instances.
         self._noted: set[tuple[str, str]] = set()
+        #: the version whose routes an update in place has ended, and until when their requests may be open.
+        self._formerly_routed: Placed | None = None
+        self._former_requests_end_ns = 0
         self._reported = i.Checked(statuses=core.record.checks, good_since_ns=0)
 
     def sync(
@@ -187,9 +190,23 @@ class ServiceHook:
             self._reported = checked
             self._post(checked)
 
+    def with_former_routes(self, spec: AllocSpec, placed: Placed) -> AllocSpec:
+        """The spec of an update in place. If that ends the routes, a stop soon after still waits for their requests."""
+        now_ns = self._deps.now_ns()
+        if placed.group.routed or spec.shutdown_delay_ns:
+            self._former_requests_end_ns = 0
+        elif self._core.spec.drains_requests and self._placed is not None and self._placed.group.routed:
+            self._formerly_routed = self._placed
+            self._former_requests_end_ns = now_ns + REQUEST_DRAIN_NS
+        if now_ns >= self._former_requests_end_ns:
+            return spec
+        return replace(spec, drains_requests=True, shutdown_delay_ns=ROUTE_DELAY_NS)
+
     async def drain_requests(self, placed: Placed) -> None:
         """Prolong the shutdown delay that has just passed while requests are open, and then tell the core."""
         core = self._core
+        if self._formerly_routed is not None and self._deps.now_ns() < self._former_requests_end_ns:
+            placed = self._formerly_routed
         handles = {name: task.record.handle for name, task in core.tasks.items() if task.record.handle}
         listeners = routed_listeners(placed, handles)
         delay_ns = core.delay_ends_ns
