@@ -58,6 +58,8 @@ class State:
 
     def __init__(self, tables: Tables | None = None) -> None:
         self._tables = tables or Tables()
+        #: not replicated, so no log entry may read it: silent nodes that this leader spares after an outage.
+        self.unheard_nodes: Collection[str] = ()
 
     # writing -------------------------------------------------------------------------------------------
 

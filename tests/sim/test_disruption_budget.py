@@ -504,3 +504,19 @@ async def test_the_templates_of_a_group_stay_current_after_its_renaming_has_fail
     await user.perform(operations.change_variable)
     await user.until_gone(before)
     assert user.fewest == 2
+
+
+@pytest.mark.thorough
+@story(replace(QUICK, count=2), plan="mixed")
+async def test_an_instance_that_died_while_there_was_no_leader_does_not_count(user):
+    survivor = user.tasks[0]
+    user.node_of(user.app, 1).reboot()
+    for server in user.cluster.servers:
+        server.machine.kill()
+        user.world.later(5, server.boot)
+    await asyncio.sleep(25)
+    await user.drain(survivor)
+    await asyncio.sleep(15)
+    assert survivor.responds
+    assert "1 on a silent node" in (await user.why()).waits[0]
+    await user.until_gone([survivor])

@@ -10,7 +10,7 @@ counts is the interval that the node was told. A node whose connection has ended
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, beat_interval_s
 
@@ -29,6 +29,7 @@ class Heartbeats:
         #: the same for nodes that have not been heard since an outage: when their grace ends.
         self._awaited: dict[str, float] = {}
         self._credit_s = 0.0
+        self._started_s = 0.0
 
     def __len__(self) -> int:
         return len(self._seen) + len(self._left) + len(self._awaited)
@@ -51,6 +52,7 @@ class Heartbeats:
         known = dict.fromkeys(node_ids, now_s + grace_s)
         self._seen, self._awaited = ({}, known) if grace_s else (known, {})
         self._left = {}
+        self._started_s = now_s
         self.credit(self.interval_s - self._beat_s)
 
     def beat(self, node_id: str, now_s: float) -> None:
@@ -79,6 +81,10 @@ class Heartbeats:
     def expired(self, now_s: float) -> list[str]:
         """Nodes silent for longer than the expiry, in the order of their ids; they are no longer watched."""
         return sorted(self._expired(self._seen, now_s) + self._expired(self._awaited, now_s))
+
+    def spared(self, now_s: float) -> Collection[str]:
+        """A view of the nodes that would be down by now without their grace."""
+        return self._awaited.keys() if now_s - self._started_s > self.silence_s else ()
 
     def not_back(self, now_s: float) -> list[str]:
         """Like `expired`, for nodes that have lost their connection, and have not returned."""

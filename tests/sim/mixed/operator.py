@@ -10,10 +10,13 @@ from dataclasses import replace
 from daemon.api import catalog as api
 from daemon.model.backup import BackupTarget
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
-from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
+from daemon.model.volume import USUAL_CAPABILITIES, BackupPolicy, DynamicVolume, Step
 from daemon.rpc.write_ids import WriteIds
 from tests.sim.mixed.applications import service_job
 from tests.sim.rpc import sim_client
+
+#: then the operator goes on, and repairs the job whose broken instances an operation waits for.
+_PATIENCE_S = 300
 
 
 class Refused(Exception):
@@ -145,7 +148,10 @@ class Operator:
         await self.call(operation, request)
         begun = await self.last_operation(request.id)
         latest = begun
+        give_up_s = self.observer.now_s + _PATIENCE_S
         while latest.steps and latest.id == begun.id:
+            if latest.steps[0] is Step.WAIT and self.observer.now_s > give_up_s:
+                raise Refused(f"the {latest.kind} of {request.id} still waits for the disruption budget")
             await asyncio.sleep(1.0)
             latest = await self.last_operation(request.id)
         if latest.id != begun.id or latest.kind not in operation.name.lower():
