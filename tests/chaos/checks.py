@@ -16,6 +16,8 @@ RECOVERY_S = 90
 ALERT_S = 120
 #: an outage that is shorter justifies no alert, and may be over before the job's health shows it.
 NOTICEABLE_S = 45
+#: failed requests that are closer together belong to one incident.
+INCIDENT_GAP_S = 10
 
 
 def violations(timeline: Timeline) -> Iterator[Violation]:
@@ -38,8 +40,11 @@ def _excused_until_s(step: Step, job: str) -> float | None:
     return None
 
 
-def _verdict(steps: list[Step], request: Request) -> tuple[int, str] | None:
-    """The guarantee and the check that a failed request violates. `steps`: those that began before it ended."""
+def _verdict(steps: list[Step], request: Request, incident_s: float) -> tuple[int, str] | None:
+    """The guarantee and the check that a failed request violates.
+
+    `steps`: those that began before it ended. `incident_s`: since when requests have been failing.
+    """
     for step in steps:
         until_s = _excused_until_s(step, request.job)
         if until_s is not None and request.start_s <= until_s:
@@ -48,17 +53,24 @@ def _verdict(steps: list[Step], request: Request) -> tuple[int, str] | None:
         return 3, "outage-at-rest"
     if any(request.job in step.interrupts for step in steps):
         return 3, "no-recovery"
-    if steps[-1].is_fault:
+    # an operation is not the cause of failures that a lasting fault had begun before it
+    earlier = [step for step in steps if step.start_s <= incident_s]
+    is_continued = bool(earlier) and earlier[-1].is_fault and request.start_s <= earlier[-1].end_s
+    if steps[-1].is_fault or is_continued:
         return 3, "outage-in-fault"
     return 1, "planned-outage"
 
 
 def _failed_requests(timeline: Timeline, job: str) -> Iterator[Violation]:
     failures = defaultdict(list)
+    incident_s = failed_s = float("-inf")
     for request in timeline.requests_of(job):
         if not request.error:
             continue
-        verdict = _verdict(timeline.steps_until(request.end_s), request)
+        if request.start_s - failed_s > INCIDENT_GAP_S:
+            incident_s = request.start_s
+        failed_s = request.start_s
+        verdict = _verdict(timeline.steps_until(request.end_s), request, incident_s)
         if verdict is not None:
             failures[verdict].append(request)
     for (guarantee, check), requests in failures.items():

@@ -49,6 +49,8 @@ def alert(time_s, status="firing", job="db"):
         ([CRASH], range(11, 40), []),
         ([CRASH], range(11, 70), ["outage-in-fault"]),
         ([CRASH, Step("drain", 60, 90)], [12, 70], ["planned-outage"]),
+        ([CRASH, Step("drain", 13, 90)], range(11, 70, 3), ["outage-in-fault"]),
+        ([HUNG_AGENT, Step("drain", 13, 90)], range(15, 30), ["planned-outage"]),
     ],
 )
 def test_a_request_may_fail_only_while_a_step_excuses_it(steps, down, expected):
