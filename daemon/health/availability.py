@@ -150,7 +150,8 @@ class Assessor:
             return Availability.SUSPECTED
         if alloc.desired_transition.migrate and (node := self._state.node(alloc.node_id)) is not None:
             is_past_deadline = node.drain_strategy is None and not node.ready
-            if is_past_deadline or alloc.desired_transition.by_user:
+            is_ordered = alloc.desired_transition.by_user and not alloc.desired_transition.batch_size
+            if is_past_deadline or is_ordered:
                 return Availability.STOPPING
         passing_since_ns = self._passing_since_ns(alloc)
         is_undisturbed = alloc.id not in self._restarted and alloc.id not in self._grants

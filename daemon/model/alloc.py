@@ -26,7 +26,7 @@ STOPPED_FOR_VOLUME = "alloc was stopped for a move, restore or backup of a volum
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
 
-    newer: ClassVar[dict[str, int]] = {"by_user": 3, "to_node": 4}
+    newer: ClassVar[dict[str, int]] = {"by_user": 3, "to_node": 4, "batch_size": 5}
 
     migrate: bool = False
     reschedule: bool = False
@@ -37,6 +37,8 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     by_user: bool = False
     #: a rebalance asks for a replacement on this node. If that is impossible, the allocation stays.
     to_node: str = ""
+    #: that of `job restart`, whose request may wait for room, and must then still fit the budget. 0: it is an order.
+    batch_size: int = 0
 
 
 class AllocHealth(Wire, frozen=True, kw_only=True):

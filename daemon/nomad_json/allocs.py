@@ -134,7 +134,8 @@ shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
-shape(DesiredTransition, hidden=("by_user", "to_node"), null_if_unset=DesiredTransition.__struct_fields__,
+shape(DesiredTransition, hidden=("by_user", "to_node", "batch_size"),
+      null_if_unset=DesiredTransition.__struct_fields__,
       finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})

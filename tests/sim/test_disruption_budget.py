@@ -520,3 +520,22 @@ async def test_an_instance_that_died_while_there_was_no_leader_does_not_count(us
     assert survivor.responds
     assert "1 on a silent node" in (await user.why()).waits[0]
     await user.until_gone([survivor])
+
+
+@pytest.mark.thorough
+@story(replace(QUICK, count=2))
+async def test_a_reschedule_that_has_waited_asks_the_budget_again(user):
+    database = replace(QUICK, name="db", count=1, has_variable=False)
+    await user.deploy(database)
+    await user.deploy(user.app, depends_on="db")
+    await user.until_deployed()
+    marked, other = user.tasks
+    await user.hang(user.instance(database, 0))
+    with pytest.raises(Refused):
+        await user.restart(user.app, timeout_s=10, reschedule=True)
+    await user.hang(other)
+    user.instance(database, 0).resume()
+    await asyncio.sleep(30)
+    assert marked.responds
+    await deploy(user)
+    assert user.fewest == 1

@@ -234,7 +234,8 @@ class GroupPass(GroupFacts):
                 decision.stops.append(Stop(alloc, MIGRATING))
                 decision.replacements.append(Replace(alloc.index, alloc, tied=False))
             elif alloc.desired_transition.by_user:
-                decision.replacements.append(_migrated(alloc))
+                if self.pacing.may_reschedule(alloc):
+                    decision.replacements.append(_migrated(alloc))
             else:
                 drained.append(alloc)
         moving = self.pacing.moves(drained)

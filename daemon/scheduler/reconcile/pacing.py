@@ -116,6 +116,14 @@ class Pacing:
             return marked
         return self._reserve(self._moves, marked, max(1, rules.max_parallel))
 
+    def may_reschedule(self, alloc: Allocation) -> bool:
+        """Whether a replacement that a user has asked for may begin now."""
+        batch_size = alloc.desired_transition.batch_size
+        if self._moves is None or not batch_size or self._reserve(self._moves, [alloc], batch_size):
+            return True
+        self.hold(Disruption.RESTART)
+        return False
+
     def _reserve(self, budget: Budget, candidates: list[Allocation], max_parallel: int) -> list[Allocation]:
         chosen = budget.reserve(candidates, max_parallel)
         for view in filter(None, (self._updates, self._moves)):

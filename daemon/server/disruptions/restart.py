@@ -11,9 +11,9 @@ from typing import NamedTuple
 from daemon.api.restarts import JobRestartRequest
 from daemon.health.availability import Assessor, Purpose, group_availability, unrouted_checked_services
 from daemon.health.budget import Budget
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import Wire, decode, encode
-from daemon.model.disruption import Availability, Grant
+from daemon.model.disruption import BUDGET_SINCE, Availability, Grant
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
@@ -127,6 +127,16 @@ class Restart:
             grant = Grant.of(alloc, self.now_ns)
             members.append((alloc, Member(alloc_id=alloc.id, grant=grant, was_failing=alloc.id in failing)))
         return members
+
+    def transition(self, member: Member) -> DesiredTransition:
+        """The mark with which the scheduler replaces an allocation of the batch."""
+        level = self.state.feature_level
+        is_paced = level >= BUDGET_SINCE and self.request.batch_size != ALL_AT_ONCE and not member.was_failing
+        return DesiredTransition(
+            migrate=True,
+            by_user=level >= DesiredTransition.newer["by_user"],
+            batch_size=read_batch_size(self.request.batch_size, self.progress.total) if is_paced else 0,
+        )
 
     def batch_status(self) -> BatchStatus:
         status = BatchStatus()

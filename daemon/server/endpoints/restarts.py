@@ -9,14 +9,14 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.model.alloc import Allocation, DesiredTransition
+from daemon.model.alloc import Allocation
 from daemon.model.disruption import Disruption
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.disruptions.restart import Progress, Restart, progress_of
+from daemon.server.disruptions.restart import Member, Progress, Restart, progress_of
 from daemon.server.disruptions.waits import Wait
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.leader import Leader
@@ -87,7 +87,7 @@ class RestartEndpoints(Endpoints):
             return self._answer(restart.progress)
         begun = tuple(alloc.id for alloc in allocs)
         if restart.request.reschedule:
-            await self._reschedule(restart.job, allocs)
+            await self._reschedule(restart, [member for _, member in batch.members])
         elif failure := await self._restart_in_place(restart.request, allocs):
             return replace(self._answer(progress), begun=begun, failure=failure)
         progress = replace(progress, batch=tuple(member for _, member in batch.members))
@@ -103,12 +103,11 @@ class RestartEndpoints(Endpoints):
         await asyncio.sleep(_WAIT_S / 2)
         return next(iter(reasons), "")
 
-    async def _reschedule(self, job: Job, allocs: list[Allocation]) -> None:
-        is_known = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
+    async def _reschedule(self, restart: Restart, members: list[Member]) -> None:
         command = AllocTransition(
             time_ns=self._context.clock.now_ns(),
-            transitions={alloc.id: DesiredTransition(migrate=True, by_user=is_known) for alloc in allocs},
-            evaluations=(self._context.evaluation(job, Trigger.ALLOC_STOP),),
+            transitions={member.alloc_id: restart.transition(member) for member in members},
+            evaluations=(self._context.evaluation(restart.job, Trigger.ALLOC_STOP),),
         )
         await self._context.propose(command)
 

@@ -159,6 +159,7 @@ def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTrans
     return DesiredTransition(
         to_node=stored.to_node,
         by_user=stored.by_user or asked.by_user,
+        batch_size=asked.batch_size if asked.by_user else stored.batch_size,
         migrate=stored.migrate or asked.migrate,
         reschedule=stored.reschedule or asked.reschedule,
         force_reschedule=stored.force_reschedule or asked.force_reschedule,
