@@ -260,7 +260,7 @@ def governing_version(state: State, job: Job, alloc: Allocation) -> Job:
 
 
 def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[Allocation]:
-    """Those of a group's allocations that still have a route which the job has moved to another group."""
+    """The group's allocations that still have a route which the job has moved to another group."""
     older = {alloc.job_version for alloc in allocs} - {job.version}
     versions = filter(None, (state.job_version(*job.key, number) for number in older))
     numbers = {old.version for old in versions if successor_groups(old, group.name, job)}

@@ -12,7 +12,7 @@ from daemon.state.state import State
 def is_last_resort(
     state: State, job: Job, group: TaskGroup, alloc: Allocation, routed: ServiceInstance
 ) -> bool:
-    """Its own check warns, or another of its services, which it may be a proxy for, has not come up yet."""
+    """Whether the routed service warns, or another service of the instance, such as its backend, is not up yet."""
     services = state.services.of_alloc(alloc.id)
     registered = {service.task for service in services}
     for task in group.tasks:

@@ -89,7 +89,8 @@ async def test_a_restart_protects_the_route_although_another_service_fails_every
     before = user.tasks
     await user.perform(operations.restart)
     assert not any(task.is_running for task in before)
-    assert user.fewest > 0
+    # the route prefers the instances whose other service has passed before
+    assert user.fewest == 1
 
 
 @story(SHOP)

@@ -46,7 +46,9 @@ def _handover_warnings(before: Job, old: TaskGroup, job: Job) -> Iterator[str]:
     successors = successor_groups(before, old.name, job)
     ends_at_once = not successors and job.running_group(old.name) is None
     services = {service.name for service in old.all_services}
-    for new in job.task_groups if successors or ends_at_once else ():
+    if not successors and not ends_at_once:
+        return
+    for new in job.task_groups:
         if before.running_group(new.name) is not None:
             continue
         if new in successors and new.update is not None and new.update.canary:
