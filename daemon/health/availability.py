@@ -141,8 +141,10 @@ class Assessor:
 
     def _restarting_ingress(self) -> str:
         """The name of an ingress node whose proxy keeps its last instances, because its agent is restarting."""
-        nodes = filter(None, map(self._state.node, self._state.routes.settings.approved))
-        return min((node.name for node in nodes if node.restart is not None and not node.lost), default="")
+        restarting = self._state.restarting_nodes
+        # the intersection of two views goes through the smaller one
+        ids = restarting.keys() & self._state.routes.settings.approved.keys()
+        return min((restarting[node_id] for node_id in ids), default="")
 
     def of(self, alloc: Allocation) -> Availability:
         """The availability of an allocation that is not terminal."""

@@ -223,6 +223,11 @@ class State:
 
     # nodes ---------------------------------------------------------------------------------------------
 
+    @property
+    def restarting_nodes(self) -> Mapping[str, str]:
+        """Id -> name of the nodes whose agent has announced a restart, and is not given up."""
+        return self._tables.restarting_nodes
+
     def node(self, node_id: str) -> Node | None:
         return self._tables.nodes.get(node_id)
 

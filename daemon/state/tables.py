@@ -241,6 +241,8 @@ class Tables:
         #: claims of a job's sticky groups.
         self.claims = table("claims", tuple[VolumeClaim, ...], lambda row: _job_key(row[0]), "volumes")
         self.nodes = table("nodes", Node, lambda row: row.id, "nodes", _IDS, load=Tables.put_node)
+        #: id -> name of the nodes whose agent is restarting.
+        self.restarting_nodes: dict[str, str] = {}
         self.evals = table("evals", Evaluation, lambda row: row.id, "evals", _IDS,
                            load=lambda tables, row: tables.put_eval(None, row))
         #: version -> source, for each job. Sources do not contain their key, so it is written with them.
@@ -307,10 +309,15 @@ class Tables:
         """Insert or replace."""
         self.nodes.put(node.id, node)
         self.codes.set_epoch(node.id, node.epoch)
+        if node.restart is not None and not node.lost:
+            self.restarting_nodes[node.id] = node.name
+        else:
+            self.restarting_nodes.pop(node.id, None)
 
     def pop_node(self, node_id: str) -> None:
         self.nodes.pop(node_id)
         self.codes.set_epoch(node_id, GONE)
+        self.restarting_nodes.pop(node_id, None)
 
     def put_eval(self, before: Evaluation | None, after: Evaluation) -> None:
         """Insert or replace. The job of an evaluation never changes."""

@@ -10,7 +10,7 @@ from daemon.api import catalog as api
 from daemon.model.policies import SECOND, START_FIRST
 from daemon.server.volumes import rules as volume_rules
 from tests.sim.mixed import operations
-from tests.sim.mixed.applications import Application, service_job
+from tests.sim.mixed.applications import LARGE, Application, service_job
 from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story
 from tests.support.banks import bank
@@ -120,6 +120,31 @@ async def test_the_correction_of_a_version_that_never_starts_does_not_wait_for_i
     await asyncio.sleep(10)
     await user.deploy(other)
     await user.until(lambda: user.reached(other.host), limit_s=35)
+
+
+@pytest.mark.thorough
+@story(replace(SHOP, count=5, size=LARGE))
+async def test_start_first_keeps_the_old_instance_if_others_fail_meanwhile_and_needs_no_more_room(user):
+    before = user.tasks
+    await user.deploy(user.app, order=START_FIRST)
+    await user.until(lambda: len(user.tasks) == 6)
+    [new] = set(user.tasks) - set(before)
+    await user.hang(*[task for task in before if task.config.alloc_name != new.config.alloc_name][:2])
+    await user.until_gone(before)
+    await user.until_deployed()
+
+
+@pytest.mark.thorough
+@story(replace(SHOP, count=9, order=START_FIRST))
+async def test_a_start_first_drain_moves_the_failing_instances_that_it_waits_for(user):
+    before = user.tasks
+    leaving = [task for task in before if task.machine is before[0].machine]
+    await user.drain(before[0])
+    await user.until(lambda: len(user.tasks) == 10)
+    [new] = set(user.tasks) - set(before)
+    first, second = (task for task in leaving if task.config.alloc_name != new.config.alloc_name)
+    await user.hang(first, second)
+    await user.until_gone(leaving)
 
 
 @story(QUICK)

@@ -45,13 +45,15 @@ def resolve(at: GroupFacts, allocs: list[Allocation]) -> tuple[list[Allocation],
 
 
 def _has_taken_over(at: GroupFacts, old: Allocation, new: Allocation) -> bool:
-    """The replacement was judged healthy, and has not become unavailable since."""
+    """The replacement was judged healthy and is still available, and the group can do without the old one."""
     if not new.is_healthy:
         return False
-    if at.pacing.is_serving(old) and at.pacing.status(new) is not Availability.AVAILABLE:
-        at.pacing.hold(Disruption.DRAIN if old.is_leaving else Disruption.DEPLOYMENT)
-        return False
-    return True
+    if not at.pacing.is_serving(old):
+        return True
+    if at.pacing.status(new) is Availability.AVAILABLE and at.pacing.may_end_overlap(old):
+        return True
+    at.pacing.hold(Disruption.DRAIN if old.is_leaving else Disruption.DEPLOYMENT)
+    return False
 
 
 def _must_stop(at: GroupFacts, old: Allocation) -> bool:
@@ -97,5 +99,8 @@ def _ordered(at: GroupFacts, request: Replace, waiting: dict[str, Allocation]) -
         return request
     # one that is unhealthy in a retried deployment serves nobody
     if old.client_status != ClientStatus.RUNNING or _must_stop(at, old) or at.job.begins_anew(old):
+        return request
+    # a pair that waits for the budget may occupy the room that this replacement would need
+    if waiting and at.decision.budget_wait and at.pacing.status(old) is Availability.FAILING:
         return request
     return replace(request, tied=False, overlaps=old.id)

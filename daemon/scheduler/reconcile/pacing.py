@@ -109,6 +109,16 @@ class Pacing:
         budget.remove(alloc)
         return True
 
+    def may_end_overlap(self, old: Allocation) -> bool:
+        """Whether an instance may stop whose start-first replacement is available. Others may have failed meanwhile."""
+        budget, max_parallel = self._updates, self._max_parallel
+        if old.is_leaving:
+            budget = self._moves
+            max_parallel = old.desired_transition.batch_size or max(
+                1, migrate_rules(self._group).max_parallel
+            )
+        return budget is None or bool(self._reserve(budget, [old], max_parallel))
+
     def moves(self, marked: list[Allocation]) -> list[Allocation]:
         """Those that may move now."""
         rules = migrate_rules(self._group)

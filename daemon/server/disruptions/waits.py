@@ -79,8 +79,7 @@ class Wait(NamedTuple):
 
 def restarting_agent(state: State, alloc: Allocation) -> str:
     """The name of the allocation's node, while that can take no orders because its agent restarts."""
-    node = state.node(alloc.node_id)
-    return node.name if node is not None and node.restart is not None and not node.lost else ""
+    return state.restarting_nodes.get(alloc.node_id, "")
 
 
 class _Span(NamedTuple):

@@ -227,8 +227,11 @@ def _pace(budget: Budget, job: Job, group: TaskGroup, drainable: list[Allocation
     marked = [alloc for alloc in drainable if alloc.desired_transition.migrate]
     unmarked = [alloc for alloc in drainable if not alloc.desired_transition.migrate]
     if rules.order == START_FIRST:
-        # such a move leaves no gap
-        chosen = budget.ordered(unmarked)[: max(0, rules.max_parallel - len(marked))]
+        # such a move leaves no gap, but it may wait for the failing instances, so it must not hold up their moves
+        failing = [alloc for alloc in unmarked if budget.status(alloc) is Availability.FAILING]
+        if failing:
+            marked = [alloc for alloc in marked if budget.status(alloc) is not Availability.AVAILABLE]
+        chosen = budget.ordered(failing or unmarked)[: max(0, rules.max_parallel - len(marked))]
     else:
         chosen = budget.reserve([*marked, *unmarked], rules.max_parallel, awaits_starts=True)
         if not chosen and rules.max_parallel:
