@@ -16,6 +16,7 @@ from daemon.model.summary import GroupSummary, JobSummary
 from daemon.state.tables import Tables
 
 _NOTHING = GroupSummary()
+_ZEROS = list(astuple(_NOTHING))
 #: status -> the position of its count in a GroupSummary.
 _AT = {
     each: GroupSummary.__struct_fields__.index(each.replace("pending", "starting")) for each in ClientStatus
@@ -64,11 +65,12 @@ class SummaryDelta:
         """Write the summaries. True when one of them changed."""
         changed = self.removed
         for key in {**self._added, **self._queued}:
-            if key not in tables.jobs:
-                continue
-            before = tables.summaries.get(key) or JobSummary(
-                job_id=key[1], namespace=key[0], create_index=index
-            )
+            # a summary is removed with its job, which spares each report of a node one lookup
+            before = tables.summaries.get(key)
+            if before is None:
+                if key not in tables.jobs:
+                    continue
+                before = JobSummary(job_id=key[1], namespace=key[0], create_index=index)
             groups = dict(before.summary)
             for name, added in self._added.get(key, {}).items():
                 counts = list(map(add, astuple(groups.get(name, _NOTHING)), added))
@@ -90,4 +92,4 @@ class SummaryDelta:
         return changed
 
     def _counts(self, key: tuple[str, str], group: str) -> list[int]:
-        return self._added.setdefault(key, {}).setdefault(group, [0] * len(GroupSummary.__struct_fields__))
+        return self._added.setdefault(key, {}).setdefault(group, _ZEROS.copy())
