@@ -13,6 +13,7 @@ from typing import NamedTuple
 from rich.cells import cell_len, set_cell_size
 
 from daemon.cli.text import clean, span
+from daemon.model.severity import SEVERITY_OF, Severity
 
 
 class Styled(NamedTuple):
@@ -33,14 +34,13 @@ UNKNOWN = ("?", "dim")
 _INDEX = re.compile(r"\[[0-9]{1,6}\]$")
 
 _SIGNS = {
-    OK: "running ready alive healthy successful passing",
-    WAIT: "pending initializing restarting queued deploying active",
-    WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable"
-    " warning disk-full",
-    BAD: "failed lost down unhealthy failing",
-    DONE: "complete dead stopped left canceled cancelled removed idle unchecked",
+    Severity.OK: OK,
+    Severity.TRANSIENT: WAIT,
+    Severity.WARNING: WARN,
+    Severity.CRITICAL: BAD,
+    Severity.INACTIVE: DONE,
 }
-SIGNS = {word: sign for sign, words in _SIGNS.items() for word in words.split()}
+SIGNS = {word: _SIGNS[severity] for word, severity in SEVERITY_OF.items()}
 
 
 def status(word: str) -> Styled:

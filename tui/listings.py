@@ -163,7 +163,7 @@ async def _alerts(app: Host) -> list[Row]:
 async def _routes(app: Host) -> list[Row]:
     return [
         {"id": each.id, "url": each.url, "status": each.status, "job": each.job_id, "namespace": each.namespace,
-         "instances": each.instances, "requests": each.requests_per_second,
+         "instances": each.instances, "requests": each.requests_per_second, "errors": f"{each.error_percent:g}%",
          "certificate": certificate(each, app.now_ns())}
         for page in await app.runner.pages(ROUTE_LIST, app.namespace)
         for each in page.routes

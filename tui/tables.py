@@ -251,6 +251,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("job", "Job", 16),
         _text("instances", "Instances", 9, 1),
         _text("requests", "Requests/s", 10),
+        _text("errors", "Errors", 6),
         _text("certificate", "Certificate", 24, 1),
     ),
     "alerts": (

@@ -37,7 +37,7 @@ groups:
           summary: "The HTTPS certificate of {{ $labels.instance }} expires within two weeks"
           description: "encamp cluster status"
       - alert: EncampNodesDown
-        expr: sum(encamp_nodes{status=~"down|disconnected"}) > 0
+        expr: sum(encamp_nodes{status=~"down|disconnected"}) > 0 unless sum(encamp_alerts{kind="node"}) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -58,19 +58,26 @@ groups:
           description: "encamp job status; encamp job why JOB"
       # without `instance`, these alerts continue when another server becomes the leader
       - alert: EncampJobFailed
-        expr: max without (instance, health) (encamp_job_health{health=~"failed|unhealthy"})
+        expr: max without (instance, health) (encamp_job_health{health=~"failed|blocked|unhealthy"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Job {{ or $labels.exported_job $labels.job }} or its last launch has failed"
           description: "encamp job why -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
       - alert: EncampJobDegraded
-        expr: max without (instance, health) (encamp_job_health{health=~"blocked|degraded|restarting|reverted"})
+        expr: max without (instance, health) (encamp_job_health{health=~"degraded|restarting|reverted"})
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Job {{ or $labels.exported_job $labels.job }} does not run as intended"
           description: "encamp job why -namespace {{ $labels.namespace }} {{ or $labels.exported_job $labels.job }}"
+      # encamp's own alerts include routes, disks, drivers, volumes and backups
+      - alert: EncampAlerts
+        expr: max without (instance) (encamp_alerts) > 0
+        for: 1m
+        annotations:
+          summary: "encamp has {{ $value }} {{ $labels.severity }} alerts of the kind {{ $labels.kind }}"
+          description: "encamp alerts"
       - alert: EncampLaunchMissed
         expr: max without (instance) (encamp_job_launch_overdue_seconds) > 0
         for: 15m

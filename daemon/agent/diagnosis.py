@@ -5,32 +5,43 @@ from __future__ import annotations
 import asyncio
 import shutil
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from daemon.agent.disks import DiskProbe
 from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import unreachable
+from plugins.loops import failing_loops
 
 if TYPE_CHECKING:
+    from daemon.node.agent import NodeAgent
     from daemon.server.server import Server
 
 
 class NodeDiagnosis:
     """The part that all agents have."""
 
-    def __init__(self, data_dir: Path, http: HttpListener) -> None:
+    def __init__(self, data_dir: Path, http: HttpListener, node: Callable[[], NodeAgent | None]) -> None:
+        self._node = node
+        self._disks = DiskProbe()
         self._data_dir = data_dir
         self._http = http
 
     @handles(api.NODE_DIAGNOSE)
     async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
-        """The clock, disk and certificate of this agent."""
+        """The clock, disks, loops and certificate of this agent."""
         disk = await asyncio.to_thread(shutil.disk_usage, self._data_dir)
+        node = self._node()
         return api.Diagnosis(
+            disks=await self._disks.measure(
+                {str(self._data_dir): True, **(node.data_paths() if node else {})}
+            ),
+            failing_loops=failing_loops(),
             disk_free_bytes=disk.free,
             disk_total_bytes=disk.total,
             certificate_expires_ns=self._http.certificate_expires_ns(),
@@ -55,6 +66,7 @@ class ServerDiagnosis:
         return replace(
             common,
             unreachable=closed,
+            token_use=dict(self._server.acl.token_use),
             settings=self._server.config.inherited,
             writes_snapshots=backups is not None,
             newest_snapshot_ns=backups.newest_ns if backups else 0,

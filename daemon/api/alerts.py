@@ -1,26 +1,40 @@
 """Messages about alerts, silences and notifiers. Pure."""
 
-from daemon.api.access import Filtered, InCluster
+from typing import ClassVar
+
+from daemon.api.access import Filtered, InCluster, InNamespace
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import Resource
-from daemon.model.alert import Alert, Notifier, NotifierStatus, Silence
+from daemon.model.alert import OUTAGES_SINCE, Alert, Notifier, NotifierStatus, Silence
 
 
 class AlertListResponse(Answer, frozen=True, kw_only=True):
-    """The current alerts and, for callers with `operator:read`, the silences."""
+    """The current alerts and the silences. Those without a namespace are only for callers with `operator:read`."""
 
     alerts: tuple[Alert, ...] = ()
     silences: tuple[Silence, ...] = ()
 
 
 class SilenceRequest(Write, frozen=True, kw_only=True):
-    """Mute the alerts that match. A duration of 0 ends the silence with this pattern."""
+    """Mute the alerts that match. A duration of 0 ends the silence with this pattern and these selectors."""
+
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("in_namespace", "job_id", "node"), OUTAGES_SINCE)
 
     pattern: str
     duration_ns: int = 0
     comment: str = ""
+    #: only the alerts of the request's namespace. `job_id` implies it.
+    in_namespace: bool = False
+    job_id: str = ""
+    node: str = ""
+
+
+class DismissRequest(Write, frozen=True, kw_only=True):
+    """`node`: a name, in which `*` matches any text, or at least the first eight characters of an id."""
+
+    node: str
 
 
 class NotifierPutRequest(Write, frozen=True, kw_only=True):
@@ -61,6 +75,11 @@ ALERT_LIST = Operation(
 ALERT_SILENCE = Operation(
     "Alert.Silence", SilenceRequest, Empty, Kind.WRITE,
     needs=InCluster("operator:write"), http="PUT /v1/alerts/silence")
+ALERT_SILENCE_OWN = Operation(
+    "Alert.SilenceInNamespace", SilenceRequest, Empty, Kind.WRITE,
+    needs=InNamespace("silence-alerts"), http="PUT /v1/alerts/namespace-silence")
+ALERT_DISMISS = Operation(
+    "Alert.Dismiss", DismissRequest, Empty, Kind.WRITE, needs=InCluster("node:write"), http="PUT /v1/alerts/dismiss")
 NOTIFIER_PUT = Operation(
     "Notifier.Upsert", NotifierPutRequest, Empty, Kind.WRITE, needs=_MANAGE, http="PUT /v1/notifier/{notifier.name}")
 NOTIFIER_DELETE = Operation(

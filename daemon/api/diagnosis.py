@@ -5,6 +5,7 @@ from typing import Any
 from daemon.api.access import InCluster, Servers, Target
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation
+from daemon.model.base import Wire
 
 
 class DiagnoseRequest(Query, frozen=True, kw_only=True):
@@ -13,12 +14,29 @@ class DiagnoseRequest(Query, frozen=True, kw_only=True):
     listeners: tuple[str, ...] = ()
 
 
+class Disk(Wire, frozen=True, kw_only=True):
+    """A file system, by one of the directories that the agent uses on it. `problem`: why that cannot be used."""
+
+    path: str
+    free_bytes: int = 0
+    total_bytes: int = 0
+    free_inodes: int = 0
+    total_inodes: int = 0
+    problem: str = ""
+
+
 class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
     wall_ns: int = 0
     disk_free_bytes: int = 0
     disk_total_bytes: int = 0
+    #: that disk again, which has the data_dir, and then those of allocations, volumes and images.
+    disks: tuple[Disk, ...] = ()
+    #: the internal loops that keep failing, with their last errors.
+    failing_loops: dict[str, str] = {}
+    #: of a server, only for the leader: when each token that expires was last presented, by accessor.
+    token_use: dict[str, int] = {}
     #: the listeners that it has not reached, with the reasons.
     unreachable: dict[str, str] = {}
     certificate_expires_ns: int = 0

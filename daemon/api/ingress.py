@@ -41,6 +41,8 @@ class RouteStatus(Wire, frozen=True, kw_only=True):
     instances: int = 0
     certificate: CertificateStatus | None = None
     requests_per_second: float = 0.0
+    #: of its recent requests: those with a 5xx status, or without a response.
+    error_percent: float = 0.0
     problems: tuple[str, ...] = ()
     #: the latest failed request on each ingress node, in the last five minutes.
     errors: tuple[str, ...] = ()

@@ -90,10 +90,18 @@ class JobPlanResponse(Answer, frozen=True, kw_only=True):
     node_pool: str = ""
 
 
+class JobAvailability(Wire, frozen=True, kw_only=True):
+    """Instances, without canaries. `expected`: those that planned work is stopping or starting in time."""
+
+    wanted: int = 0
+    available: int = 0
+    expected: int = 0
+
+
 class JobResponse(Answer, frozen=True, kw_only=True):
     """One job with the summary of its groups. A periodic or parameterized job also has its launches and children."""
 
-    newer: ClassVar[dict[str, int]] = {"failures": 4}
+    newer: ClassVar[dict[str, int]] = {"failures": 4, "availability": 5, "phase": 5}
 
     job: Job
     summary: dict[str, GroupSummary] = {}
@@ -102,8 +110,11 @@ class JobResponse(Answer, frozen=True, kw_only=True):
     children: JobChildren | None = None
     #: as in JobStub.
     health: str = ""
-    #: why the job was reverted automatically, if it was.
+    #: what is wrong, or why the job was reverted automatically.
     health_description: str = ""
+    #: the two facts from which the health follows. `phase` is a value of JobPhase.
+    availability: JobAvailability | None = None
+    phase: str = ""
     #: without output.
     failures: tuple[Failure, ...] = ()
 

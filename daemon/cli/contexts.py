@@ -50,6 +50,8 @@ class Invitation(msgspec.Struct, frozen=True, array_like=True):
     ca: str = ""
     server_name: str = ""
     namespace: str = ""
+    #: of the token; 0: never, or not known.
+    expires_ns: int = 0
 
 
 class Contexts(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):

@@ -157,6 +157,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("alerts list", "alerts:list_", "List the alerts and silences. This is the default."),
     Entry("alerts silence", "alerts:silence", "Silence matching alerts temporarily."),
     Entry("alerts unsilence", "alerts:unsilence", "End a silence."),
+    Entry("alerts dismiss", "alerts:dismiss", "End the alert of a node that is gone for good."),
     Entry("notifier", "", "Send alerts to webhooks, mail and chat services."),
     Entry("notifier apply", "alerts:apply", "Create or replace a notifier."),
     Entry("notifier list", "alerts:notifiers", "List the notifiers, and whether they work."),

@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
+from daemon.model.severity import SEVERITY_OF, Severity
 from daemon.model.wording import iso as iso
 from daemon.model.wording import many as many
 from daemon.model.wording import size as size
@@ -21,32 +22,14 @@ _NS = 1_000_000_000
 _CODES = {"bold": "1", "red": "31", "green": "32", "yellow": "33", "blue": "34", "magenta": "35", "cyan": "36",
           "dim": "2"}  # fmt: skip
 
-#: colours of status words; all other words have no colour.
-STATUS_STYLE = {
-    "running": "green",
-    "ready": "green",
-    "eligible": "green",
-    "healthy": "green",
-    "pending": "yellow",
-    "blocked": "yellow",
-    "restarting": "yellow",
-    "deploying": "yellow",
-    "degraded": "yellow",
-    "warning": "yellow",
-    "reverted": "yellow",
-    "unknown": "yellow",
-    "disconnected": "yellow",
-    "ineligible": "yellow",
-    "quarantined": "yellow",
-    "disk-full": "yellow",
-    "initializing": "yellow",
-    "deleting": "yellow",
-    "unavailable": "red",
-    "failed": "red",
-    "lost": "red",
-    "down": "red",
-    "unhealthy": "red",
+_COLOURS = {
+    Severity.OK: "green",
+    Severity.TRANSIENT: "yellow",
+    Severity.WARNING: "yellow",
+    Severity.CRITICAL: "red",
 }
+#: colours of status words; all other words have no colour.
+STATUS_STYLE = {word: _COLOURS.get(severity, "") for word, severity in SEVERITY_OF.items()}
 
 
 class Styled(NamedTuple):

@@ -30,6 +30,16 @@ class Purpose(Enum):
     #: drains, rebalancing, and moves and backups of volumes.
     MOVE = auto()
     RESTART = auto()
+    #: health and alerts, for which any operation may have started an instance.
+    HEALTH = auto()
+
+
+def slowest_rules(group: TaskGroup) -> UpdateStrategy | MigrateStrategy:
+    """The block with the longer `healthy_deadline`."""
+    update = group.update or UpdateStrategy()
+    if group.migrate is not None and group.migrate.healthy_deadline_ns > update.healthy_deadline_ns:
+        return group.migrate
+    return update
 
 
 def group_availability(
@@ -64,6 +74,8 @@ class Assessor:
         if purpose is Purpose.MOVE and group.migrate is not None:
             self._rules = group.migrate
             self._reads_checks = group.migrate.health_check == "checks"
+        if purpose is Purpose.HEALTH:
+            self._rules = slowest_rules(group)
         # whatever `health_check` says, routes send requests only to instances that pass
         self._is_routed = bool(group.routed)
         self._reads_checks |= self._is_routed
@@ -137,7 +149,7 @@ class Assessor:
 
     def _look_up_absence(self, node_id: str) -> bool:
         node = self._state.node(node_id)
-        return node is None or node.is_absent or node_id in self._state.unheard_nodes
+        return node is None or node.is_absent or node_id in self._state.observations.unheard_nodes
 
     def _restarting_ingress(self) -> str:
         """The name of an ingress node whose proxy keeps its last instances, because its agent is restarting."""
@@ -152,8 +164,7 @@ class Assessor:
             return Availability.SUSPECTED
         if alloc.desired_transition.migrate and (node := self._state.node(alloc.node_id)) is not None:
             is_past_deadline = node.drain_strategy is None and not node.ready
-            is_ordered = alloc.desired_transition.by_user and not alloc.desired_transition.batch_size
-            if is_past_deadline or is_ordered:
+            if is_past_deadline or alloc.desired_transition.is_order:
                 return Availability.STOPPING
         passing_since_ns = self._passing_since_ns(alloc)
         is_undisturbed = alloc.id not in self._restarted and alloc.id not in self._grants
@@ -271,7 +282,7 @@ def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allo
 
 def absent_nodes(state: State) -> set[str]:
     """The ids of the nodes whose allocations may only seem healthy."""
-    return {node.id for node in state.nodes() if node.is_absent}.union(state.unheard_nodes)
+    return {node.id for node in state.nodes() if node.is_absent}.union(state.observations.unheard_nodes)
 
 
 def unrouted_checked_services(group: TaskGroup) -> set[str]:

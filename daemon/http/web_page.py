@@ -19,6 +19,7 @@ from daemon.api.resource import label_of
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.http.errors import HttpError
 from daemon.model.base import to_json, wire_name
+from daemon.model.severity import SEVERITY_OF
 
 _ASSETS = "/ui/assets/"
 _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -70,9 +71,11 @@ def page_response(request: Request) -> Response:
 def _files() -> dict[str, _File]:
     """All files by name, so that no request names a path on the disk."""
     found = {}
+    severities = to_json(list(SEVERITY_OF.items()))
     for path in Path(__file__).with_name("web").iterdir():
         if path.suffix in _TYPES:
             data = path.read_bytes().replace(b"const RESOURCES = []", b"const RESOURCES = " + _resources())
+            data = data.replace(b"SEVERITY_OF = new Map([])", b"SEVERITY_OF = new Map(%b)" % severities)
             etag = f'W/"{hashlib.sha256(data).hexdigest()[:20]}"'
             found[path.name] = _File(data, gzip.compress(data, 6, mtime=0), _TYPES[path.suffix], etag)
     return found

@@ -74,7 +74,12 @@ class Ingress:
             requests, unforwarded = self._log.take()
             seconds = now_s - self._taken_s
             report = replace(
-                report, requests=requests, unforwarded=unforwarded, seconds=seconds, crash=self._crash
+                report,
+                requests=requests,
+                unforwarded=unforwarded,
+                abandoned=self._log.take_abandoned(),
+                seconds=seconds,
+                crash=self._crash,
             )
             self._taken_s, self._crash = now_s, ""
         return report

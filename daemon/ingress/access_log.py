@@ -8,6 +8,8 @@ import msgspec
 from daemon.model.ingress import Requests
 
 _LINE_MAX = 1 << 16
+#: what newer versions of Caddy log for a request that its client has given up.
+_CLIENT_CLOSED = 499
 _ERROR_KEPT_S = 300
 #: browsers cancel many requests sooner than this, without any fault of the service.
 _ABANDONED_MIN_US = 1_000_000
@@ -36,6 +38,7 @@ class AccessLog:
         self._rest = b""
         self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
+        self._abandoned: defaultdict[str, int] = defaultdict(int)
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
@@ -61,10 +64,13 @@ class AccessLog:
             self._unforwarded[id_] += 1
         elif error:
             self.add_error(id_, f"status {line.status}: {error}", now_s)
-        elif line.status < 200:
+            if line.status == _CLIENT_CLOSED and duration_us >= _ABANDONED_MIN_US:
+                self._abandoned[id_] += 1
+        elif line.status < 200 or line.status == _CLIENT_CLOSED:
             if headers_ms:
                 return  # a WebSocket, for which Caddy 2.6 logs no status
             if duration_us >= _ABANDONED_MIN_US:
+                self._abandoned[id_] += 1
                 self.add_error(
                     id_, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
                 )
@@ -84,6 +90,12 @@ class AccessLog:
         found = {id_: Requests(*each) for id_, each in self._counts.items()}, dict(self._unforwarded)
         self._counts.clear()
         self._unforwarded.clear()
+        return found
+
+    def take_abandoned(self) -> dict[str, int]:
+        """How many clients have given up waiting for a response since the last call."""
+        found = dict(self._abandoned)
+        self._abandoned.clear()
         return found
 
     def errors(self, now_s: float) -> dict[str, str]:

@@ -29,6 +29,8 @@ class Report(Wire, frozen=True, kw_only=True):
     requests: dict[str, Requests] = {}
     #: those of them that Caddy has refused or redirected.
     unforwarded: dict[str, int] = {}
+    #: those whose clients have given up waiting.
+    abandoned: dict[str, int] = {}
     seconds: float = 0.0
     #: why Caddy has exited in that time, if it has.
     crash: str = ""

@@ -1,8 +1,9 @@
 """Alerts, their silences, and the notifiers that report them. Times are times of day, unless noted. Pure."""
 
 import re
+import shlex
 from fnmatch import fnmatchcase
-from typing import Literal
+from typing import ClassVar, Literal
 from urllib.parse import unquote, urlsplit
 
 from daemon.model.acl import Sealed, check_name
@@ -12,6 +13,14 @@ from daemon.model.errors import InvalidInput
 ALERTS_SINCE = 4
 #: in the order in which they are listed: likely causes come before their effects.
 KINDS = ("cluster", "node", "job", "deployment", "launch", "route")
+#: a notifier can also select these, whose ids begin with `cluster`, but which belong to a namespace.
+VOLUME_EVENTS = "volume"
+#: the feature level of selectors, reminders, and the records of lost nodes and of the leader's uptime.
+OUTAGES_SINCE = 5
+LOST_NODES_MAX = 10_000
+#: while there are notifiers, the leader writes an entry this often. A gap of more than OUTAGE_NS is reported.
+UPTIME_NS, OUTAGE_NS = 20 * NS_PER_S, 60 * NS_PER_S
+_REPEAT_MIN_NS = 600 * NS_PER_S
 #: begins the error of a message that is not retried, because it would block the later ones.
 REJECTED = "a message was rejected: "
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
@@ -48,6 +57,18 @@ class Alert(Wire, frozen=True, kw_only=True):
         return self.id.partition("/")[0]
 
     @property
+    def is_about_volume(self) -> bool:
+        return self.kind == "cluster" and bool(self.namespace)
+
+    @property
+    def machine(self) -> str:
+        """The name of the node or server that it is about, or ""."""
+        if self.kind == "node":
+            return self.id.split("/")[1]
+        prefixes = ("cluster/server/", "cluster/ports/", "cluster/certificate/", "cluster/snapshot/")
+        return self.id.split("/", 2)[2] if self.id.startswith(prefixes) else ""
+
+    @property
     def order(self) -> str:
         """The key by which alerts are sorted."""
         return f"{KINDS.index(self.kind)}{self.id}"
@@ -56,18 +77,54 @@ class Alert(Wire, frozen=True, kw_only=True):
 class Silence(Wire, frozen=True, kw_only=True):
     """Mutes alerts. It is kept after its end, so that the events which it covered stay muted."""
 
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("namespace", "job_id", "node"), OUTAGES_SINCE)
+
     pattern: str
     until_ns: int
     comment: str = ""
     author: str = ""
+    #: selectors, all of which an alert must match besides the pattern. `node` is the name of a node or server.
+    namespace: str = ""
+    job_id: str = ""
+    node: str = ""
 
-    def covers(self, id_: str) -> bool:
-        """Whether the pattern names this alert, or a path above it. Only `*` is a wildcard."""
-        return fnmatchcase(f"{id_}/", self.pattern.replace("[", "[[]").replace("?", "[?]") + "/*")
+    @property
+    def key(self) -> str:
+        """What it selects, as people read it. No pattern begins like a selector."""
+        selectors = {"namespace": self.namespace, "job": self.job_id, "node": self.node}
+        words = [f"{name}={shlex.quote(value)}" for name, value in selectors.items() if value]
+        return " ".join(words if words and self.pattern == "*" else [*words, self.pattern])
+
+    def covers(self, alert: Alert) -> bool:
+        """The pattern must name the alert, or a path above it. Only `*` is a wildcard."""
+        selectors = (self.namespace, alert.namespace), (self.job_id, alert.job_id), (self.node, alert.machine)
+        if any(wanted not in ("", actual) for wanted, actual in selectors):
+            return False
+        return fnmatchcase(f"{alert.id}/", self.pattern.replace("[", "[[]").replace("?", "[?]") + "/*")
+
+
+class LostNode(Wire, frozen=True, kw_only=True):
+    """A lost node whose record was garbage-collected, or whose alert was dismissed while it still has one."""
+
+    id: str
+    name: str
+    since_ns: int
+    is_dismissed: bool = False
+
+
+class Uptime(Wire, frozen=True, kw_only=True):
+    """When a leader has last written, in the cluster's time and by its clock, and the last long gap."""
+
+    alive_ns: int
+    alive_day_ns: int
+    outage_ns: int = 0
+    outage_end_ns: int = 0
 
 
 class Notifier(Wire, frozen=True, kw_only=True):
     """Where alerts are sent, and which."""
+
+    newer: ClassVar[dict[str, int]] = {"repeat_ns": OUTAGES_SINCE}
 
     name: str
     url: str = ""
@@ -80,6 +137,8 @@ class Notifier(Wire, frozen=True, kw_only=True):
     #: empty: all.
     namespaces: tuple[str, ...] = ()
     after_ns: int = 60 * NS_PER_S
+    #: how often a critical condition is sent again; 0: never.
+    repeat_ns: int = 0
     #: the base of links; "": the leader's own address.
     ui_url: str = ""
     create_index: int = 0
@@ -97,7 +156,8 @@ class Notifier(Wire, frozen=True, kw_only=True):
     def wants(self, alert: Alert) -> bool:
         """Its own failure is left to the other notifiers."""
         is_in_scope = not (self.namespaces and alert.namespace) or alert.namespace in self.namespaces
-        return is_in_scope and alert.kind in self.events and alert.id != f"cluster/notifier/{self.name}"
+        is_selected = alert.kind in self.events or (alert.is_about_volume and VOLUME_EVENTS in self.events)
+        return is_in_scope and is_selected and alert.id != f"cluster/notifier/{self.name}"
 
 
 class NotifierStatus(Notifier, frozen=True, kw_only=True):
@@ -143,12 +203,16 @@ class StoredNotifier(Wire, frozen=True, kw_only=True):
 class Reported(Wire, frozen=True, kw_only=True):
     """What a notifier has last said about an alert."""
 
+    newer: ClassVar[dict[str, int]] = {"is_rejected": OUTAGES_SINCE}
+
     notifier: str
     alert: Alert
     #: in the cluster's time.
     time_ns: int
     #: how often the condition has returned soon after its end.
     relapses: int = 0
+    #: the receiver has refused the message that said so.
+    is_rejected: bool = False
 
 
 def is_webhook(url: str) -> bool:
@@ -159,8 +223,10 @@ def is_webhook(url: str) -> bool:
 def check_notifier(spec: Notifier) -> None:
     """Raises: InvalidInput, which never quotes a secret."""
     check_name("notifier", spec.name)
-    if not spec.events or not set(spec.events) <= set(KINDS):
-        raise InvalidInput(f"events must be one or more of: {', '.join(KINDS)}")
+    if not spec.events or not set(spec.events) <= {*KINDS, VOLUME_EVENTS}:
+        raise InvalidInput(f"events must be one or more of: {', '.join(KINDS)}, {VOLUME_EVENTS}")
+    if spec.repeat_ns and spec.repeat_ns < _REPEAT_MIN_NS:
+        raise InvalidInput("repeat must be at least 10m")
     if not 0 <= spec.after_ns <= EVENT_NS:
         raise InvalidInput("after must be between 0s and 24h")
     if spec.ui_url:

@@ -40,6 +40,11 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     #: that of `job restart`, whose request may wait for room, and must then still fit the budget. 0: it is an order.
     batch_size: int = 0
 
+    @property
+    def is_order(self) -> bool:
+        """True after `alloc stop`, which does not ask the disruption budget."""
+        return self.by_user and not self.batch_size
+
 
 class AllocHealth(Wire, frozen=True, kw_only=True):
     """Health as the node judges it. `healthy` None: not decided yet."""

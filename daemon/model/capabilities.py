@@ -26,7 +26,7 @@ Capability = Literal[
     "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
     "host-volume-export", "host-volume-import", "host-volume-restore", "host-volume-move",
     "csi-write-volume", "csi-mount-volume", "csi-register-plugin",
-    "read-variables", "write-variables", "destroy-variables", "write-intentions",
+    "read-variables", "write-variables", "destroy-variables", "write-intentions", "silence-alerts",
     "write-node-pool", "delete-node-pool", "mount-readonly", "mount-readwrite",
     "node:write", "agent:write", "operator:write", "quota:write", "snapshot:save", "keyring:rotate", "keyring:delete",
     "cluster:manage",
@@ -81,7 +81,8 @@ _KEYRING = "keyring:rotate keyring:delete"
 KINDS = {
     "namespace": RuleKind(
         _words(
-            f"{_WRITE} {_SUBMIT} alloc-node-exec sentinel-override csi-register-plugin host-volume-delete",
+            f"{_WRITE} {_SUBMIT} alloc-node-exec sentinel-override csi-register-plugin host-volume-delete "
+            "silence-alerts",
             read_job=f"read-services {_SCALING}",
             submit_job=_SUBMIT,
             write_intentions="read-intentions",

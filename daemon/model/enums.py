@@ -38,6 +38,17 @@ class JobHealth(StrEnum):
     STOPPED = "stopped"
 
 
+class JobPhase(StrEnum):
+    """What is being done to a job, however many of its instances are available."""
+
+    STEADY = "steady"
+    DEPLOYING = "deploying"
+    DEPLOYMENT_FAILED = "deployment-failed"
+    REVERTED = "reverted"
+    FINISHED = "finished"
+    STOPPED = "stopped"
+
+
 class NodeStatus(StrEnum):
     """State of a node as the servers see it."""
 

@@ -1,6 +1,6 @@
 """The failure history of a job, which outlasts its allocations and launches. Pure."""
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 from daemon.model.base import NS_PER_S, Wire
 
@@ -8,7 +8,7 @@ FAILURES_SINCE = 4
 FAILURES_KEPT = 20
 FAILURES_KEPT_NS = 7 * 24 * 3600 * NS_PER_S
 
-#: exit: an exit code or a signal; start: the task could not start; check: a health check restarted it; killed: the
+#: exit: an exit code or a signal; start: the task could not start; check: a health check failed; killed: the
 #: node ended it for exceeding a limit; lost: its node went down.
 Cause = Literal["oom", "exit", "start", "check", "killed", "lost"]
 
@@ -54,10 +54,14 @@ class Failure(Wire, frozen=True, kw_only=True):
 class JobFailures(Wire, frozen=True, kw_only=True):
     """The failures of a job and of its launches, the latest first."""
 
+    newer: ClassVar[dict[str, int]] = {"recent": 5}
+
     namespace: str
     job_id: str
     failures: tuple[Failure, ...] = ()
     modify_index: int = 0
+    #: of a service or system job: the instance and the cluster's time of its last failures, the oldest first.
+    recent: tuple[tuple[str, int], ...] = ()
 
     def current(self, day_ns: int) -> tuple[Failure, ...]:
         """Those that have not expired by this time of day."""

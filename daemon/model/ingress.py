@@ -132,6 +132,14 @@ class Requests(NamedTuple):
     slowest_us: int = 0
 
 
+class ErrorRate(Wire, frozen=True, kw_only=True):
+    """The recent requests of a route on one ingress node. `is_failing`: the share of errors is high, and lasts."""
+
+    requests: int = 0
+    errors: int = 0
+    is_failing: bool = False
+
+
 class IngressReport(Wire, frozen=True, kw_only=True):
     """What an ingress node tells the leader."""
 
@@ -147,3 +155,5 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     failing: tuple[str, ...] = ()
     #: by route: requests a second; None: not measured yet.
     rates: dict[str, float] | None = None
+    #: by route.
+    error_rates: dict[str, ErrorRate] = {}

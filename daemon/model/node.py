@@ -10,6 +10,10 @@ from daemon.model.enums import Eligibility, NodeStatus
 PLUGIN_PROBLEM = "unique.plugin.problem."
 #: the attribute by which a node says that it cannot start new work for lack of disk space, and where.
 DISK_PROBLEM = "unique.storage.problem"
+#: in the meta of a drain before a shutdown. Its value says whether the node took new work before.
+LEAVE_MARK = "leave"
+#: begins the event of a change of eligibility.
+MARKED_AS = "Node marked as"
 
 
 class DriverInfo(Wire, frozen=True, kw_only=True):
@@ -246,6 +250,24 @@ class Node(Wire, frozen=True, kw_only=True):
     def is_absent(self) -> bool:
         """True when it is lost, or would be if its agent were not restarting."""
         return self.lost or self.absent_since_ns > 0
+
+    @property
+    def is_drained(self) -> bool:
+        """True when a drain has emptied it, and it has taken no work since."""
+        drain = self.last_drain
+        if drain is None or drain.status != "complete" or self.scheduling_eligibility == Eligibility.ELIGIBLE:
+            return False
+        if self.lost and drain.started_at_ns < self.status_updated_at_ns <= drain.updated_at_ns:
+            return False  # its loss has ended the drain
+        later = (event for event in self.events if event.timestamp_ns > drain.updated_at_ns)
+        return not any(event.message.startswith(MARKED_AS) for event in later)
+
+    @property
+    def is_retired(self) -> bool:
+        """True when an operator has drained it, so that nobody expects it to return."""
+        return (
+            self.is_drained and self.last_drain is not None and self.last_drain.meta.get(LEAVE_MARK) != "true"
+        )
 
     @property
     def quarantined(self) -> bool:

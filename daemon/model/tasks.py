@@ -23,7 +23,7 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
 
 
 class TaskState(Wire, frozen=True, kw_only=True):
-    """State of a task, with its last 10 events."""
+    """State of a task, with its last 10 events, and the last 10 changes of its checks among them."""
 
     state: TaskStateName = TaskStateName.PENDING
     failed: bool = False
@@ -59,6 +59,20 @@ class TaskState(Wire, frozen=True, kw_only=True):
         if cause is None or REQUESTED in cause.details:
             return False
         return self.state != TaskStateName.RUNNING or self.policy_restarts > 1
+
+    @property
+    def was_asked_to_restart(self) -> bool:
+        """True when its present stop or its last restart is due to a user or a template, and not to a failure."""
+        has_ended = False
+        for event in reversed(self.events):
+            if event.type == EventType.RESTART_SIGNALED:
+                return REQUESTED in event.details
+            if event.type == EventType.SHUTDOWN_DELAY and not has_ended:
+                return True
+            if event.type in START_FAILURES or (event.type == EventType.STARTED and has_ended):
+                return False
+            has_ended |= event.type in (EventType.TERMINATED, EventType.RESTARTING)
+        return False
 
     @property
     def policy_restarts(self) -> int:
@@ -125,6 +139,8 @@ CHILD_OOM = "one of its processes was killed because the task ran out of memory 
 REQUESTED = "requested"
 #: detail of a restart: how many restarts so far were requested or followed a reboot.
 OTHER_RESTARTS = "other_restarts"
+#: begins the message of a template that waits for a variable, a service or a secret.
+MISSING_INPUT = "Missing: "
 
 
 class EventType:
@@ -159,6 +175,9 @@ class EventType:
     RECONNECTED = "Reconnected"
     MAX_RUN_DURATION = "Max Run Duration Exceeded"
     ALLOC_UNHEALTHY = "Alloc Unhealthy"
+    CHECK_FAILING = "Check Failing"
+    CHECK_WARNING = "Check Warning"
+    CHECK_PASSING = "Check Passing"
 
 
 #: events of an attempt to start a task that has failed.
@@ -172,6 +191,7 @@ START_FAILURES = frozenset(
 )
 #: events of a task that has not started yet; they say what it waits for.
 WAITS = frozenset({EventType.TEMPLATE, EventType.VAULT, EventType.DOWNLOADING})
+CHECK_EVENTS = frozenset({EventType.CHECK_FAILING, EventType.CHECK_WARNING, EventType.CHECK_PASSING})
 _ENDS = START_FAILURES | {EventType.TERMINATED}
 _STARTS_AND_STOPS = frozenset(
     {EventType.STARTED, EventType.SHUTDOWN_DELAY, EventType.RESTART_SIGNALED, EventType.KILLING}

@@ -25,6 +25,8 @@ JOBS = "nomad/jobs"
 
 TTL_NS, TTL_MIN_NS, TTL_MAX_NS = 15 * NS_PER_S, 10 * NS_PER_S, 24 * 3600 * NS_PER_S
 DELAY_NS = 15 * NS_PER_S
+#: begins the paths of the variables in which `encamp apply` keeps the records of its sets.
+APPLY_RECORDS = "encamp/apply/"
 
 
 class VariableLock(Wire, frozen=True, kw_only=True):

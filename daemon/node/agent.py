@@ -160,6 +160,18 @@ class NodeAgent:
         node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
 
+    def data_paths(self) -> dict[str, bool]:
+        """The directories to which tasks write, and whether each must exist and be writable."""
+        paths = {str(self.config.alloc_path): False}
+        if not self.ready.is_set():
+            return paths
+        node = self.node
+        for name, value in node.attributes.items():
+            if name.startswith("unique.driver.") and name.endswith(".data_dir"):
+                paths[value] = False
+        paths |= {volume.path: True for volume in node.host_volumes.values() if not volume.read_only}
+        return paths | self._volumes.paths()
+
     # start
 
     async def start(self) -> None:

@@ -18,10 +18,11 @@ from daemon.aio.futures import first
 from daemon.aio.signal import Signal
 from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest
 from daemon.config.settings import IngressNodeSettings
+from daemon.ingress.error_rates import ErrorWindow
 from daemon.ingress.table import Report, Table
 from daemon.model.addresses import is_loopback
 from daemon.model.errors import EncampError
-from daemon.model.ingress import IngressReport
+from daemon.model.ingress import ErrorRate, IngressReport, Requests, Upstream
 from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
@@ -58,6 +59,8 @@ class NodeIngress:
         self._report = IngressReport(http_port=settings.http_port, https_port=settings.https_port)
         #: by (namespace, job, route): the `Requests` since the agent has started.
         self.totals: dict[tuple[str, str, str], Bucket] = {}
+        #: by route, with the instances that have had those requests.
+        self._windows: dict[str, tuple[ErrorWindow, set[Upstream]]] = {}
 
     @property
     def _pause_s(self) -> float:
@@ -111,7 +114,10 @@ class NodeIngress:
                 problem = str(error) or "the ingress process does not respond"
                 if problem != self._report.problem and self._table.is_needed:
                     log.warning("this node cannot serve routes: %s", problem)
-                self._given, self._report = None, replace(self._report, problem=problem, rates=None)
+                self._given, self._report = (
+                    None,
+                    replace(self._report, problem=problem, rates=None, error_rates={}),
+                )
             ended = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
             await first(self._changed.wait_past(seen, self._pause_s), *ended)
 
@@ -157,7 +163,34 @@ class NodeIngress:
         }
         failing = dict.fromkeys(self._report.failing, True)
         failing |= {id_: each.errors == each.total for id_, each in report.requests.items()}
-        self._report = replace(self._report, rates=rates, failing=tuple(filter(failing.get, report.errors)))
+        self._report = replace(
+            self._report,
+            rates=rates,
+            failing=tuple(filter(failing.get, report.errors)),
+            error_rates=self._error_rates(report),
+        )
+
+    def _error_rates(self, report: Report) -> dict[str, ErrorRate]:
+        """A route without instances is known to fail, and new instances begin with a clean record."""
+        before, self._windows = self._windows, {}
+        now_s = monotonic()
+        for frontend in self._table.config.frontends:
+            id_ = frontend.route.id
+            instances = set(self._table.pools.get(frontend.pool, ()))
+            window, former = before.get(id_, (None, set()))
+            if window is None or instances.isdisjoint(former):
+                window = ErrorWindow()
+            else:
+                new = report.requests.get(id_, Requests())
+                window.add(
+                    now_s,
+                    new.total - report.unforwarded.get(id_, 0),
+                    new.errors,
+                    report.abandoned.get(id_, 0),
+                )
+            self._windows[id_] = window, instances
+        rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
+        return {id_: rate for id_, rate in rates.items() if rate.requests}
 
     async def close(self, *, stop_serving: bool) -> None:
         if stop_serving:

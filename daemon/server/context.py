@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
 from daemon.api.access import Role
+from daemon.health.index import HealthIndex
 from daemon.model.deployment import Deployment
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
@@ -22,7 +23,6 @@ from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
-from daemon.server.job_health import HealthIndex
 from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
@@ -130,7 +130,7 @@ class ServerContext:
         self.index_signal = Signal()
         #: blocking queries.
         self.waiters = Waiters()
-        self.health = HealthIndex(state, clock)
+        self.health = HealthIndex(state, clock.now_ns)
 
     async def propose(self, command: Command) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.

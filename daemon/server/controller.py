@@ -15,6 +15,7 @@ from daemon.model.errors import EncampError
 from daemon.server.context import ServerContext
 from daemon.state.changes import Changes
 from daemon.state.tables import TOPICS
+from plugins.loops import note_failure, note_success
 
 
 class Controller(ABC):
@@ -67,7 +68,10 @@ class Controller(ABC):
             seen, began_s = self._wakeup.value, mono_s()
             try:
                 wait_s, logged = await self.reconcile(), ""
+                note_success(type(self).__name__)
             except EncampError as error:
+                if self.failure_level >= logging.WARNING:
+                    note_failure(type(self).__name__, error)
                 if str(error) != logged:
                     self.log.log(self.failure_level, "%s: %s", self.failure, error)
                 wait_s, logged = self.retry_s, str(error)

@@ -16,8 +16,9 @@ from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import Workers
 from daemon.model.server import ServerRecord
 from daemon.server.admission import Admission, Load
-from daemon.server.alerts.controller import AlertController, Examine
+from daemon.server.alerts.controller import AlertController
 from daemon.server.alerts.delivery import Deliveries
+from daemon.server.alerts.survey import Examine
 from daemon.server.auth.replication import Replication
 from daemon.server.auth.revocations import Revocations
 from daemon.server.auth.tokens import ExpiredTokens, TokenStore
@@ -55,6 +56,7 @@ from daemon.server.volumes.repositories import Repositories
 from daemon.server.volumes.state_backups import StateBackups
 from daemon.server.wall_time.controller import WallTimeController
 from daemon.state.changes import Changes
+from daemon.state.observations import Observations
 
 C = TypeVar("C", bound=Controller)
 
@@ -102,22 +104,15 @@ class Leader:
             VolumeController(context, repositories, lambda: self.evaluation.tracker.fleet, self.grants)
         )
         add(StateBackups(context, repositories, encrypter))
-        self.alerts = add(AlertController(context, self.autopilot.health, pool, examine, routes, self.waits))
+        members = self.autopilot.health
+        self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
         self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
         self.rebalance = add(RebalanceController(context))
         self._add_planned_work()
-        add(QuotaRegion(context))
-        add(Purges(context))
-        add(Revocations(context, regions))
-        add(RolloutController(context, regions))
-        if config.acl.enabled:
-            add(ExpiredTokens(context, config.server))
-        if regions.authoritative not in ("", regions.own):
-            add(Replication(context, regions, tokens))
-        add(WallTimeController(context))
+        self._add_housekeeping(config, regions, tokens)
         self.evaluation = EvaluationService(
             context.state,
             log_.propose_nowait,
@@ -141,6 +136,19 @@ class Leader:
         self._add(BudgetController(self._context, self.waits))
         self._add(DeploymentController(self._context))
         self._add(DependencyController(self._context))
+
+    def _add_housekeeping(self, config: ServerConfig, regions: RegionRouter, tokens: TokenStore) -> None:
+        """The controllers that no endpoint asks anything."""
+        context, add = self._context, self._add
+        add(QuotaRegion(context))
+        add(Purges(context))
+        add(Revocations(context, regions))
+        add(RolloutController(context, regions))
+        if config.acl.enabled:
+            add(ExpiredTokens(context, config.server))
+        if regions.authoritative not in ("", regions.own):
+            add(Replication(context, regions, tokens))
+        add(WallTimeController(context))
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
@@ -170,6 +178,7 @@ class Leader:
     async def close(self) -> None:
         """Stop all services. Commands that are already on their way to the log may still take effect."""
         await self._scope.close()
+        self._context.state.observations = Observations()
         await self.evaluation.close()
 
     def _load(self) -> Load:

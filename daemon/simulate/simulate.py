@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
+from daemon.model.completion import did_its_work
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
@@ -17,7 +18,6 @@ from daemon.model.node import Node
 from daemon.model.rebalance import check_goals
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.rebalance.planner import plan_rebalance
-from daemon.scheduler.reconcile.classify import did_its_work
 from daemon.simulate.kinds import Kind, value_of
 from daemon.simulate.report import (
     NOT_REPLACED,

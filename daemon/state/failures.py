@@ -9,13 +9,18 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, JobType
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
 from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK, REQUESTED, START_FAILURES, STDERR, EventType, TaskEvent
 from daemon.state.allocs.task_packing import mentions_failure, unpack_states
 from daemon.state.tables import Tables
 
 _MESSAGE_CHARS, _OUTPUT_CHARS = 400, 2000
+#: the last failures of so many instances are kept, and so many of each.
+_INSTANCES_KEPT, _RECENT_KEPT = 10, 3
+#: failures of an instance that are closer together count once, such as a failed check and the restart that follows it.
+_SAME_FAILURE_NS = 10 * NS_PER_S
+_RECENT_NS = 1800 * NS_PER_S
 
 
 def with_failures(
@@ -49,7 +54,28 @@ def with_failures(
             "node_name": after.node_name,
         }
         kept = _counted(kept, replace(each, first_ns=at_ns, last_ns=at_ns, modify_index=index, **where))
-    return JobFailures(namespace=top.namespace, job_id=top.id, failures=kept, modify_index=index)
+    recent = row.recent if row is not None else ()
+    is_service = job.type in (JobType.SERVICE, JobType.SYSTEM)
+    if is_service and found[0].cause != "lost" and tables.feature_level >= JobFailures.newer["recent"]:
+        instance = f"{after.name} on {after.node_name}" if job.type is JobType.SYSTEM else after.name
+        recent = _with_recent(recent, instance, tables.time_ns)
+    return JobFailures(
+        namespace=top.namespace, job_id=top.id, failures=kept, modify_index=index, recent=recent
+    )
+
+
+def _with_recent(
+    recent: Sequence[tuple[str, int]], instance: str, time_ns: int
+) -> tuple[tuple[str, int], ...]:
+    current = [(name, at_ns) for name, at_ns in recent if time_ns - at_ns < _RECENT_NS]
+    own = [each for each in current if each[0] == instance]
+    others = [each for each in current if each[0] != instance]
+    if own and time_ns - own[-1][1] < _SAME_FAILURE_NS:
+        return tuple(current)
+    # if the newest displaced the oldest, a job whose many instances fail in turn would never show a repeat
+    if len({name for name, _ in others}) >= _INSTANCES_KEPT:
+        return tuple(current)
+    return (*others, *own[1 - _RECENT_KEPT :], (instance, time_ns))
 
 
 def _counted(kept: tuple[Failure, ...], new: Failure) -> tuple[Failure, ...]:
@@ -70,9 +96,15 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
     """The failures among the events that the stored task states lack."""
     stored, day_ns = unpack_states(tables.allocs.packed_states(alloc.id)), tables.calendar.day_ns
     for name, state in unpack_states(states).items():
-        known = _known(stored[name].events, state.events) if name in stored else ()
+        known = _known(stored[name].events, state.events) if name in stored else set()
         begin = 0
         for at, event in enumerate(state.events):
+            is_new_check_failure = (
+                event.type == EventType.CHECK_FAILING and (event.type, event.time_ns) not in known
+            )
+            if is_new_check_failure and tables.feature_level >= JobFailures.newer["recent"]:
+                message = event.lines[0][:_MESSAGE_CHARS]
+                yield Failure(cause="check", message=message, last_ns=day_ns(event.time_ns), task=name)
             is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES
             if not is_end and event.message != CHILD_OOM:
                 continue

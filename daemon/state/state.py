@@ -41,6 +41,7 @@ from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
+from daemon.state.observations import Observations
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
@@ -58,8 +59,7 @@ class State:
 
     def __init__(self, tables: Tables | None = None) -> None:
         self._tables = tables or Tables()
-        #: not replicated, so no log entry may read it: silent nodes that this leader spares after an outage.
-        self.unheard_nodes: Collection[str] = ()
+        self.observations = Observations()
 
     # writing -------------------------------------------------------------------------------------------
 

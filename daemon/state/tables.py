@@ -20,7 +20,7 @@ from daemon.api.quotas import QUOTAS
 from daemon.api.resource import Resource
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
-from daemon.model.alert import Reported, Silence, StoredNotifier
+from daemon.model.alert import LostNode, Reported, Silence, StoredNotifier, Uptime
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.backup import BackupRepository
@@ -204,7 +204,9 @@ class Tables:
         self.backup_repositories = table("backup_repositories", BackupRepository, lambda row: row.key, "volumes", _FEW)
         self.notifiers = of(NOTIFIERS, StoredNotifier)
         self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
-        self.silences = table("silences", Silence, lambda row: row.pattern, "alerts", _FEW)
+        self.silences = table("silences", Silence, lambda row: row.key, "alerts", _FEW)
+        self.lost_nodes = table("lost_nodes", LostNode, lambda row: row.id, "alerts", _FEW)
+        self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
         self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")
         #: tables whose rows have a `secret` that a root key has encrypted.

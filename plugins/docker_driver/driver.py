@@ -166,6 +166,8 @@ class DockerDriver(Driver):
         self._dangling.begin()
         # once, because Podman makes up an id for each response
         found[ENGINE_ATTRIBUTE] = self._engine_id = self._engine_id or engine_id(info)
+        if root := info.get("DockerRootDir"):
+            found["unique.driver.docker.data_dir"] = root
         if self.settings.allow_privileged:
             found["driver.docker.privileged.enabled"] = "true"
         if self.settings.volumes.enabled:

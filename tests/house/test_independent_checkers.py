@@ -64,11 +64,11 @@ def test_no_checker_imports_a_decision():
 @pytest.mark.parametrize(
     "text",
     [
-        "from daemon.server.job_health import health_of",
+        "from daemon.health.job_health import health_of",
         "from daemon.model.health import health_rules",
         "from daemon.health.budget import Budget",
         "from daemon.model import health",
-        "def check():\n    import daemon.findings",
+        "def check():\n    import daemon.health.findings",
     ],
 )
 def test_such_an_import_is_found(text):

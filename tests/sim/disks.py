@@ -187,6 +187,9 @@ class SimAllocDisk(AllocDisk):
     def has_space(self):
         return not self._machine.disk_is_full
 
+    def lacks_inodes(self, directory):
+        return False
+
     def lacking(self, size_bytes, *, is_suspect):
         return "/data" if self._machine.disk_is_full else ""
 

@@ -8,7 +8,7 @@ URL = "http://receiver.invalid"
 
 
 class Receiver:
-    """Keeps the open alerts. Each must be reported once, and may be resolved only while it is open."""
+    """Keeps the open alerts. One is reported again only for a new outage; only an open alert may end."""
 
     def __init__(self, world):
         self._world = world
@@ -18,6 +18,7 @@ class Receiver:
         self.on_alert = []
         self._message_ids = set()
         self._times_fired = Counter()
+        self._fired_s = {}
 
     def relapses(self, alert_id):
         return self._times_fired[alert_id] - 1
@@ -40,11 +41,23 @@ class Receiver:
         self._world.note("MESSAGE", alert["status"], id_, alert["summary"])
         self._world.saw(f"{id_} {alert['status']}")
         if alert["status"] == "firing":
-            if id_ in self.firing:
+            if id_ not in self.firing:
+                self._times_fired[id_] += 1
+            elif not self._is_news(alert):
                 self._world.violated(f"{id_} was reported twice")
             self.firing[id_] = alert
-            self._times_fired[id_] += 1
+            self._fired_s[id_] = self._world.loop.time()
         elif alert["status"] == "resolved":
             if id_ not in self.firing:
                 self._world.violated(f"{id_} was resolved, but not firing")
             self.firing.pop(id_, None)
+
+    def _is_news(self, alert):
+        """A warning has become critical, or the subject has run again since the last message."""
+        if alert["severity"] != "critical":
+            return False
+        since_s = self._fired_s[alert["id"]]
+        has_run = any(
+            task.responded_until_s > since_s or task.responds for task in self._world.started[alert["job"]]
+        )
+        return has_run or self.firing[alert["id"]]["severity"] == "warning"

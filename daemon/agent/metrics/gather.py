@@ -16,7 +16,7 @@ from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS, figure
 from daemon.api.agent import Figure
 from daemon.model.connect import Traffic
-from daemon.model.errors import Unavailable
+from daemon.model.errors import EncampError, Unavailable
 
 if TYPE_CHECKING:
     from daemon.node.agent import NodeAgent
@@ -58,8 +58,24 @@ async def of_server(server: Server, jobs_max: int) -> list[Figure]:
             *await of_cluster(server.context.state),
             *_of_leader(stats),
             *await _of_jobs(server, jobs_max),
+            *await _of_alerts(server),
         ]
     return found
+
+
+async def _of_alerts(server: Server) -> list[Figure]:
+    from daemon.model.alert import KINDS
+
+    try:
+        alerts = await server.leader.alerts.current()
+    except EncampError:  # the leadership has just ended
+        return []
+    counts = Counter((each.kind, each.critical) for each in alerts if not each.silenced_until_ns)
+    return [
+        figure("encamp_alerts", counts[kind, severity == "critical"], kind, severity)
+        for kind in KINDS
+        for severity in ("critical", "warning")
+    ]
 
 
 async def _of_jobs(server: Server, limit: int) -> list[Figure]:

@@ -6,22 +6,25 @@ from collections.abc import Iterator, Mapping
 
 from daemon.agent.metrics.names import figure
 from daemon.api.agent import Figure
+from daemon.health.job_health import Assessment, failures_of
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import JobHealth
 from daemon.model.job import Job
 from daemon.model.launch import Launches
-from daemon.server.job_health import FINE, failures_of
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 
-def by_importance(state: State, health: Mapping[JobKey, JobHealth]) -> list[JobKey]:
+def by_importance(state: State, health: Mapping[JobKey, Assessment]) -> list[JobKey]:
     """The order in which jobs get metrics, so that the limit hides no alert: troubled ones, then periodic ones."""
-    return sorted(health, key=lambda key: (health[key] in FINE, state.launches(*key) is None, key))
+    return sorted(health, key=lambda key: (health[key].severity.is_fine, state.launches(*key) is None, key))
 
 
-def of_job(state: State, job: Job, health: JobHealth, now_ns: int) -> Iterator[Figure]:
-    yield figure("encamp_job_health", 1, *job.key, health.value)
+def of_job(state: State, job: Job, found: Assessment, now_ns: int) -> Iterator[Figure]:
+    yield figure("encamp_job_health", 1, *job.key, found.health.value)
+    if found.wanted:
+        yield figure("encamp_job_instances", found.wanted, *job.key, "wanted")
+        yield figure("encamp_job_instances", found.available, *job.key, "available")
+        yield figure("encamp_job_instances", found.expected, *job.key, "expected")
     if failures := failures_of(state, job.key, now_ns, quotes=True):
         yield figure("encamp_job_last_failure_timestamp_seconds", failures[0].last_ns / NS_PER_S, *job.key)
     if (row := state.launches(*job.key)) is None:

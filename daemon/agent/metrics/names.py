@@ -65,6 +65,12 @@ METRICS: dict[str, Metric] = {
         "gauge", "Lost nodes whose replacement is delayed, because many nodes were lost at once"
     ),
     "encamp_jobs": Metric("gauge", "Jobs, without launches of periodic and parameterized ones", ("status",)),
+    "encamp_alerts": Metric("gauge", "Current alerts that are not silenced", ("kind", "severity")),
+    "encamp_job_instances": Metric(
+        "gauge",
+        "Instances that are wanted, available, or expected from planned work",
+        ("namespace", "job", "state"),
+    ),
     "encamp_job_health": Metric(
         "gauge", "Always 1; a label has the health of the job", ("namespace", "job", "health")
     ),

@@ -19,10 +19,11 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, many, span
 from daemon.model.enums import DeploymentStatus, JobHealth
 from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.severity import SEVERITY_OF
 
 #: the health of a batch job that was garbage-collected before any run saw it end, and of any other missing job.
 _FORGOTTEN, _GONE = "over, with an unknown result", "gone"
-_GOOD = (JobHealth.HEALTHY, JobHealth.COMPLETE, JobHealth.IDLE, JobHealth.ACTIVE, _FORGOTTEN)
+_GOOD = {_FORGOTTEN, *(word for word in JobHealth if SEVERITY_OF[word].is_fine)} - {JobHealth.STOPPED}
 _BAD = (JobHealth.FAILED, JobHealth.REVERTED, JobHealth.STOPPED, _GONE)
 
 
@@ -103,9 +104,9 @@ def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key,
             each.eval_id = ""
     places = {each.key._replace(name="") for each in jobs}
     listed = {
-        # only its next launch can repair a periodic job, so a failed one does not fail the run
+        # only its next launch can repair a periodic job, so a failed or stuck one does not fail the run
         place._replace(name=stub.id): JobHealth.IDLE
-        if stub.periodic and stub.health == JobHealth.FAILED
+        if (stub.periodic or stub.parameterized_job) and stub.health in (JobHealth.FAILED, JobHealth.DEGRADED)
         else stub.health
         for place in places
         for page in session.pages(JOB_LIST, allow_stale=False, **place.at(session))

@@ -13,10 +13,11 @@ from typing import Any, NamedTuple
 
 from daemon.api import variables as api
 from daemon.cli.apply.folder import Folder
-from daemon.cli.apply.record import PREFIX, Entry, Record, parse
+from daemon.cli.apply.record import Entry, Record, parse
 from daemon.cli.apply.resources import Key
 from daemon.cli.session import Session
 from daemon.model.errors import DeadlineExceeded, NotFound, PermissionDenied, Unavailable
+from daemon.model.variable import APPLY_RECORDS
 
 
 class Other(NamedTuple):
@@ -27,7 +28,7 @@ class Other(NamedTuple):
     source: str
 
     def __str__(self) -> str:
-        return str(self.place._replace(kind="set", name=self.place.name.removeprefix(PREFIX)))
+        return str(self.place._replace(kind="set", name=self.place.name.removeprefix(APPLY_RECORDS)))
 
 
 @dataclass
@@ -55,7 +56,7 @@ class Others:
     def _in(self, region: str) -> Iterator[Other]:
         session, own = self.session, self.own
         at: dict[str, Any] = {"region": region, "allow_stale": False}
-        for page in session.pages(api.VARIABLE_LIST, prefix=PREFIX, namespace="*", **at):
+        for page in session.pages(api.VARIABLE_LIST, prefix=APPLY_RECORDS, namespace="*", **at):
             for stub in page.variables:
                 place = Key("variable", region, stub.namespace, stub.path).seen_from(own.home)
                 if place == Key("variable", "", session.namespace or "default", own.path):

@@ -15,9 +15,8 @@ from daemon.cli.session import Session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, EncampError, InvalidInput
-from daemon.model.variable import VariableLock, check_items
+from daemon.model.variable import APPLY_RECORDS, VariableLock, check_items
 
-PREFIX = "encamp/apply/"
 #: a killed command blocks the others for this long.
 _TTL_S = 30
 _WAIT_S = 600.0
@@ -70,7 +69,7 @@ class Record:
 
     def __init__(self, session: Session, name: str) -> None:
         self._session = session
-        self.path = PREFIX + name
+        self.path = APPLY_RECORDS + name
         known, asked = session.call(REGION_LIST, region=""), session.settings.region
         self.regions = known.regions
         #: the region that stores the record. `global` stands for the agent's, unless there is one of that name.

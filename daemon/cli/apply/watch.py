@@ -50,6 +50,9 @@ class Watch:
     #: the last commit that needs no further attempt, and the last error that was reported.
     _done: str = ""
     _error: str = ""
+    #: why that commit was refused, and the error that the record is known to have.
+    _refusal: str = ""
+    _recorded: str = ""
     #: the folder of that commit, until all that waits for its jobs is done.
     _open: tuple[Folder, list[Resource]] | None = None
     #: the modify indexes that its plan found for the objects to remove.
@@ -74,8 +77,11 @@ class Watch:
             commit = git.check_out(checkout, self.url, self.branch)
             if commit != self._done:
                 self._apply(checkout, commit)
-            elif self.heals and self._applied is not None:
-                self._heal(*self._applied)
+            else:
+                # the repository may have been unreachable in between
+                self._report(self._refusal)
+                if self.heals and self._applied is not None:
+                    self._heal(*self._applied)
             if self._open is not None:
                 with connect.session(self.settings, self.console, is_typed=False) as session:
                     self._finish(session, *self._open)
@@ -86,8 +92,11 @@ class Watch:
             if self._applied is not None and commit:
                 # an error in the record would have the commit applied again after a restart
                 self._warn_once(f"commit {commit[:12]} is applied, but not finished: {said}")
+            elif commit:
+                self._refusal = f"commit {commit[:12]} was not applied: {said}"
+                self._report(self._refusal)
             else:
-                self._report(f"commit {commit[:12]} was not applied: {said}" if commit else said)
+                self._report(said)
 
     def _apply(self, checkout: Path, commit: str) -> None:
         self._open, self._applied, self._planned = None, None, {}
@@ -97,14 +106,14 @@ class Watch:
                 checkout / self.path, self.settings, self.console, {}, record.home,
                 root=str(checkout), origin=origin, commit=commit, skipped=self.skipped, session=session,
             )  # fmt: skip
-            before, self._done = self._done, commit
+            self._done = commit
             try:
                 declared = folder.read()
             except EncampError as error:
                 # only errors in the files are final; reading a Compose file also asks the servers
-                self._done = commit if isinstance(error, InvalidInput) else before
+                self._done = commit if isinstance(error, InvalidInput) else ""
                 raise
-            self._done = before
+            self._done = ""
             with record.locked():
                 self.of.claim(record, prune=self.prune is not Prune.NEVER)
                 # after a restart, too, a commit is not applied twice
@@ -115,7 +124,8 @@ class Watch:
                     run.apply(changes)
                     record.notes |= {"commit": commit, "error": "", "reverted": ""}
                     record.save()
-        self._done, self._error = commit, ""
+        self._done = commit
+        self._error = self._refusal = self._recorded = ""
         self._open = self._applied = folder, declared
         self.console.progress([f"Commit {commit[:12]} is applied."])
 
@@ -160,13 +170,16 @@ class Watch:
         self._warning = text
 
     def _report(self, error: str) -> None:
-        if error == self._error:
-            return
+        """Log a new error, and keep the present one in the record, where the servers find it. "": there is none."""
+        if error and error != self._error:
+            self.console.error(error)
         self._error = error
-        self.console.error(error)
+        if error == self._recorded:
+            return
         # the servers may be what has failed
         with suppress(EncampError), connect.session(self.settings, self.console, is_typed=False) as session:
             record = Record(session, self.of.name)
             with record.locked():
                 record.notes["error"] = error[:_ERROR_MAX].encode(errors="replace").decode()
                 record.save()
+            self._recorded = error

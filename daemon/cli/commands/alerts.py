@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import time
 from contextlib import suppress
+from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from daemon.api import alerts as api
 from daemon.cli import resources, spec_file
@@ -17,7 +20,8 @@ from daemon.cli.views import alerts as views
 from daemon.cli.with_session import with_session
 from daemon.model.alert import Silence
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.scopes import DEFAULT
 
 #: longer than the server waits for its helper process.
 _SEND_S = 45.0
@@ -37,34 +41,102 @@ def list_(session: Session, as_json: bool) -> None:
     )
 
 
-@command("silence", example="encamp alerts silence -for 2h node/m3\nencamp alerts silence '*/staging'")
-@click.argument("pattern")
+_job_option = option(
+    "-job", "job_id", default="", metavar="JOB", help="Only this job, with its launches and routes."
+)
+_node_option = option(
+    "-node", default="", metavar="NAME", help="Only this machine, as a node and as a server."
+)
+
+
+@command(
+    "silence", example="encamp alerts silence -for 2h -node m3\nencamp alerts silence -namespace staging"
+)
+@click.argument("pattern", default="")
+@_job_option
+@_node_option
 @option("-for", "duration_s", type=DURATION, default=3600.0, help="Duration of the silence. Default: 1h.")
 @option("-m", "comment", default="", metavar="TEXT", help="Reason for the silence. `encamp alerts` shows it.")
 @with_session
-def silence(session: Session, pattern: str, duration_s: float, comment: str) -> None:
+def silence(session: Session, pattern: str, job_id: str, node: str, duration_s: float, comment: str) -> None:
     """Silence notifications for matching alerts temporarily.
 
-    PATTERN is the id of an alert, or a prefix up to a slash. `*` matches any text.
+    PATTERN is the id of an alert, or a prefix up to a slash. `*` matches any text. Without it, -job and -node, the
+    silence covers the namespace.
     """
     duration_ns = int(min(duration_s, 1e9) * NS_PER_S)
-    session.call(api.ALERT_SILENCE, pattern=pattern, duration_ns=duration_ns, comment=comment)
-    session.console.line(f'Silenced "{clean(pattern)}" for {span(duration_s)}.')
-    covers = Silence(pattern=pattern.rstrip("/"), until_ns=0).covers
+    row = _put_silence(session, _selection(session, pattern, job_id, node), duration_ns, comment)
+    session.console.line(f'Silenced "{clean(row.key)}" for {span(duration_s)}.')
     with suppress(PermissionDenied):
-        count = sum(
-            covers(each.id) for page in session.pages(api.ALERT_LIST, namespace="*") for each in page.alerts
-        )
+        pages = session.pages(api.ALERT_LIST, namespace="*")
+        count = sum(row.covers(each) for page in pages for each in page.alerts)
         session.console.line(f"It matches {many(count, 'current alert')}.")
+    if re.fullmatch(r"\*/[^/*]+", row.pattern) and not row.namespace:
+        session.console.warn(
+            "this pattern matches all that has the name; -namespace, -job and -node are exact"
+        )
 
 
-@command("unsilence", example="encamp alerts unsilence node/m3")
-@click.argument("pattern")
+@command("unsilence", example="encamp alerts unsilence -node m3")
+@click.argument("pattern", default="")
+@_job_option
+@_node_option
 @with_session
-def unsilence(session: Session, pattern: str) -> None:
-    """End the silence with this pattern. Conditions that still hold are then reported."""
-    session.call(api.ALERT_SILENCE, pattern=pattern)
-    session.console.line(f'Ended the silence of "{clean(pattern)}".')
+def unsilence(session: Session, pattern: str, job_id: str, node: str) -> None:
+    """End the silence with this pattern and these selectors. Conditions that still hold are then reported."""
+    row = _selection(session, pattern, job_id, node)
+    try:
+        row = _put_silence(session, row, 0, "")
+    except NotFound:
+        if row.namespace or not session.namespace or node:
+            raise
+        # a team's silence with a pattern is limited to its namespace
+        row = _put_silence(session, replace(row, namespace=session.namespace), 0, "")
+    session.console.line(f'Ended the silence of "{clean(row.key)}".')
+
+
+def _selection(session: Session, pattern: str, job_id: str, node: str) -> Silence:
+    """A pattern alone covers all namespaces, whichever one the context has."""
+    if not (pattern or job_id or node or session.namespace):
+        raise InvalidInput("say which alerts are meant, with a pattern, -namespace, -job or -node")
+    namespace = (session.namespace or DEFAULT) if job_id or not (pattern or node) else ""
+    return Silence(
+        pattern=pattern.rstrip("/") or pattern or "*",
+        until_ns=0,
+        namespace=namespace,
+        job_id=job_id,
+        node=node,
+    )
+
+
+def _put_silence(session: Session, row: Silence, duration_ns: int, comment: str) -> Silence:
+    """As an operator, or else within the namespace. Returns what was selected."""
+    fields: dict[str, Any] = {
+        "pattern": row.pattern,
+        "job_id": row.job_id,
+        "duration_ns": duration_ns,
+        "comment": comment,
+    }
+    try:
+        session.call(api.ALERT_SILENCE, in_namespace=bool(row.namespace), node=row.node, **fields)
+    except PermissionDenied:
+        if row.node or not (row.namespace or session.namespace):
+            raise
+        session.call(api.ALERT_SILENCE_OWN, **fields)
+        return replace(row, namespace=row.namespace or session.namespace)
+    return row
+
+
+@command("dismiss", example="encamp alerts dismiss m3\nencamp alerts dismiss 'spot-*'")
+@click.argument("node")
+@with_session
+def dismiss(session: Session, node: str) -> None:
+    """End the alert of a lost node that is gone for good.
+
+    NODE is its name, in which `*` matches any text, or its id. If it returns after all, its next loss is reported.
+    """
+    session.call(api.ALERT_DISMISS, node=node)
+    session.console.line(f'Dismissed the loss of "{clean(node)}".')
 
 
 @command("apply", example="encamp notifier apply ops.notifier.hcl")

@@ -198,7 +198,10 @@ def invite(
         ).token
     )
     text = armor(
-        contexts.INVITATION, contexts.Invitation(urls, made.secret_id, ca, server_name, session.namespace)
+        contexts.INVITATION,
+        contexts.Invitation(
+            urls, made.secret_id, ca, server_name, session.namespace, made.expiration_time_ns
+        ),
     )
     if not (as_json or login):
         session.console.note(

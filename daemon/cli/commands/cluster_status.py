@@ -1,4 +1,4 @@
-"""`encamp cluster status`: gathers the facts for the checks in daemon/findings.py."""
+"""`encamp cluster status`: gathers the facts for the checks in daemon/health/findings.py."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 
-from daemon.api.alerts import NOTIFIER_LIST
+from daemon.api.alerts import ALERT_LIST, NOTIFIER_LIST
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.backups import REPOSITORY_LIST, TARGET_LIST
 from daemon.api.diagnosis import NODE_DIAGNOSE, SERVER_DIAGNOSE
@@ -20,7 +20,7 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, Report, Styled, clean, table
 from daemon.cli.with_session import with_session
-from daemon.findings import LEVELS, Examined, Facts, Finding, findings
+from daemon.health.findings import LEVELS, Examined, Facts, Finding, findings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
 
@@ -37,7 +37,7 @@ _FAILURES = (Unavailable, NotLeader, DeadlineExceeded, NotFound)
 @json_option
 @with_session
 def status(session: Session, everything: bool, as_json: bool) -> int:
-    """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups, drivers and notifiers.
+    """Check the quorum, nodes, versions, clocks, ports, disks, certificates, settings, backups, drivers and alerts.
 
     Each finding says what to do. The exit code is 2 if there is a warning or a critical finding.
     """
@@ -79,6 +79,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
         facts.notifiers = {each.name: each.problem for each in session.call(NOTIFIER_LIST).notifiers}
         facts.routes = session.call(ROUTE_LIST, namespace="*").routes
+        facts.alerts = [each for page in session.pages(ALERT_LIST, namespace="*") for each in page.alerts]
         facts.spreads = session.call(REBALANCE_UNMET_SPREADS, namespace="*")
     return facts
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 
 import click
 
@@ -11,7 +12,7 @@ from daemon.cli import contexts
 from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
-from daemon.cli.text import Cell, table
+from daemon.cli.text import Cell, iso, table
 from daemon.model.armor import CHARS_MAX, unarmor
 
 
@@ -57,6 +58,10 @@ def import_(ctx: click.Context, text: str, name: str | None) -> None:
     invitation = unarmor(contexts.INVITATION, text, contexts.Invitation, "invitation")
     saved = contexts.add(contexts_path(os.environ), name or "encamp", invitation, replace=bool(name))
     ctx.invoke(use, name=saved)
+    if 0 < invitation.expires_ns <= time.time_ns():
+        Console(settings_of(ctx).color).warn(
+            f"the token of this invitation has expired at {iso(invitation.expires_ns)}; ask for a new invitation"
+        )
     if os.environ.get("ENCAMP_TOKEN") or os.environ.get("NOMAD_TOKEN"):
         Console(settings_of(ctx).color).warn(
             "ENCAMP_TOKEN or NOMAD_TOKEN is set in this shell, and overrides the context's token"

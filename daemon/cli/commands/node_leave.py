@@ -14,10 +14,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
-from daemon.model.node import Node
+from daemon.model.node import LEAVE_MARK, Node
 
-#: note of a drain that this command has started; its value says whether the node took new work before.
-MARK = "leave"
 #: after the deadline, tasks still have their kill timeouts.
 STOPPING_S = 60.0
 #: an agent that has just started needs a moment until the servers know its node.
@@ -56,7 +54,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         NODE_DRAIN,
         node_id=node_id,
         drain_spec=DrainSpec(deadline_ns=int(length_s * NS_PER_S)),
-        meta={MARK: str(taking).lower(), "message": "the machine shuts down"},
+        meta={LEAVE_MARK: str(taking).lower(), "message": "the machine shuts down"},
     )
     until_s = time.monotonic() + max(length_s, 0.0) + STOPPING_S
     while (found := _get(session, node_id)).allocations or found.node.drain_strategy is not None:
@@ -83,14 +81,16 @@ def _return(session: Session, node_id: str) -> int:
     if not _left(node):
         session.console.line("The node was not drained by `node leave`: nothing to undo")
         return 0
-    session.call(NODE_DRAIN, node_id=node_id, drain_spec=None, mark_eligible=True, meta={MARK: "returned"})
+    session.call(
+        NODE_DRAIN, node_id=node_id, drain_spec=None, mark_eligible=True, meta={LEAVE_MARK: "returned"}
+    )
     session.console.line("The node is eligible again")
     return 0
 
 
 def _left(node: Node) -> bool:
     """Whether the last drain was a departure of a node that took new work before."""
-    return node.last_drain is not None and node.last_drain.meta.get(MARK) == "true"
+    return node.last_drain is not None and node.last_drain.meta.get(LEAVE_MARK) == "true"
 
 
 def _get(session: Session, node_id: str) -> NodeResponse:

@@ -316,7 +316,7 @@ def with_abandoned(job: Job, verdict: Verdict, groups: Iterable[GroupWhy]) -> Ve
 
 def _cut_short(alloc: Allocation) -> bool:
     """True when the servers stopped the allocation before its work was done."""
-    from daemon.scheduler.reconcile.classify import did_its_work
+    from daemon.model.completion import did_its_work
 
     return alloc.server_terminal and not did_its_work(alloc)
 

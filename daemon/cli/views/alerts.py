@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from daemon.cli.text import Cell, Report, Styled, age, clean, iso, section, span, table
 from daemon.model.alert import KINDS, Alert, NotifierStatus, Silence
 
+_DETAILS_MAX = 20
 STYLES = {"critical": "red", "warning": "yellow", "silenced": "dim"}
 
 
@@ -27,11 +28,12 @@ def alerts(found: Sequence[Alert], silences: Sequence[Silence], now_ns: int) -> 
         for each in found
     ]
     report: Report = table(["ID", "Status", "Since", "Summary"], rows) if rows else ["No alerts"]
+    details = [clean(f"{each.id}: {line}") for each in found for line in each.details]
+    report += section("Details", details[:_DETAILS_MAX])
     if any(each.job_id for each in found):
         report += ["", "`encamp job why JOB` explains the alerts of a job."]
     if rows := [
-        [clean(each.pattern), iso(each.until_ns), clean(each.author), clean(each.comment)]
-        for each in silences
+        [clean(each.key), iso(each.until_ns), clean(each.author), clean(each.comment)] for each in silences
     ]:
         report += section("Silences", table(["Pattern", "Until", "By", "Comment"], rows))
     return report
@@ -42,7 +44,7 @@ def notifiers(found: Sequence[NotifierStatus], now_ns: int) -> Report:
     rows: list[list[Cell]] = [
         [
             each.name,
-            "all" if set(each.events) == set(KINDS) else ",".join(each.events),
+            "all" if set(each.events) >= set(KINDS) else ",".join(each.events),
             ",".join(each.namespaces) or "all",
             span(each.after_ns / 1e9),
             f"{each.queued} ({each.dropped} dropped)" if each.dropped else str(each.queued),

@@ -26,7 +26,7 @@ from daemon.cli.views.usage import missing
 from daemon.model.base import NS_PER_S
 from daemon.model.usage import Window
 
-_COLUMNS = ("URL", "Job", "Status", "Instances", "Requests/s", "Certificate")
+_COLUMNS = ("URL", "Job", "Status", "Instances", "Requests/s", "Certificate", "Errors")
 _NO_ROUTES = "No job has a route; see `encamp help https`"
 
 
@@ -52,6 +52,7 @@ def _cells(found: RouteStatus, now_ns: int) -> list[Cell]:
         instances,
         f"{found.requests_per_second:g}",
         certificate(found, now_ns),
+        f"{found.error_percent:g}%",
     ]
 
 

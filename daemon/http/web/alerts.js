@@ -24,6 +24,11 @@ const silence = (page, text, pattern) => action(page, text, "Alert.Silence", {
   },
 });
 
+const dismiss = (page, alert) => action(page, "Dismiss", "Alert.Dismiss", {
+  title: "Is this node gone for good?",
+  work: () => put("alerts/dismiss", {}, { Node: alert.NodeID }).then(() => "The alert has ended."),
+});
+
 function summary(alert) {
   const url = alert.JobID ? to.job(alert.JobID, alert.Namespace) : alert.NodeID && to.node(alert.NodeID);
   return [url ? link(url, alert.Summary) : alert.Summary, alert.Details?.map((line) => h("div", muted(line)))];
@@ -34,17 +39,18 @@ const alertTable = (page, rows) => table([
   { title: "Summary", class: "text", cell: summary },
   { title: "ID", class: "wide", cell: (each) => mono(each.ID) },
   { title: "Since", class: "wide", cell: (each) => (each.Since ? ago(each.Since) : "") },
-  { title: "Action", cell: (each) => !each.SilencedUntil && silence(page, "Silence", each.ID) },
+  { title: "Action", cell: (each) => [!each.SilencedUntil && silence(page, "Silence", each.ID), /^node\/.*\/down\//.test(each.ID) && dismiss(page, each)] },
 ], rows, "There are no alerts.");
 
 const silenceTable = (page, rows) => table([
   { title: "Pattern", cell: (each) => mono(each.Pattern) },
+  { title: "Only", class: "text", cell: (each) => [each.Namespace && `namespace ${each.Namespace}`, each.JobID && `job ${each.JobID}`, each.Node && `node ${each.Node}`].filter(Boolean).join(", ") },
   { title: "Ends", cell: (each) => ago(each.Until) },
   { title: "By", class: "wide", cell: (each) => each.Author },
   { title: "Comment", class: "wide text", cell: (each) => each.Comment },
-  { title: "Action", cell: ({ Pattern }) => action(page, "End", "Alert.Silence", {
+  { title: "Action", cell: ({ Pattern, Namespace, JobID, Node }) => action(page, "End", "Alert.Silence", {
     title: `End the silence of ${Pattern}?`,
-    work: () => put("alerts/silence", {}, { Pattern }).then(() => "The silence has ended."),
+    work: () => put("alerts/silence", Namespace ? { namespace: Namespace } : {}, { Pattern, JobID, Node, InNamespace: Boolean(Namespace) }).then(() => "The silence has ended."),
   }) },
 ], rows);
 

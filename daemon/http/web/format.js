@@ -25,13 +25,8 @@ export function relative(time) {
   return Math.abs(seconds) < 5 ? "just now" : seconds > 0 ? `${span} ago` : `in ${span}`;
 }
 
-const TONES = {
-  good: "healthy running ready passing successful alive active success eligible stable leader",
-  busy: "pending deploying starting initializing promotable canary queued waiting",
-  warn: "degraded blocked draining ineligible paused warning unknown disconnected quarantined disk-full restarting held",
-  bad: "failed failing failure down lost unhealthy abandoned",
-};
-const TONE_OF = new Map(Object.entries(TONES).flatMap(([name, words]) => words.split(" ").map((each) => [each, name])));
+// the agent fills this in
+const SEVERITY_OF = new Map([]);
 
 /** The class that gives a status its colour. */
-export const tone = (status) => TONE_OF.get(status) ?? "quiet";
+export const tone = (status) => SEVERITY_OF.get(status) ?? "quiet";

@@ -13,6 +13,7 @@ const COLUMNS = [
   { title: "Job", class: "wide", cell: owner },
   { title: "Instances", class: "wide", cell: (each) => (each.RedirectTo ? "redirect" : number(each.Instances)) },
   { title: "Requests/s", class: "wide", cell: (each) => each.RequestsPerSecond },
+  { title: "Errors", class: "wide", cell: (each) => `${each.ErrorPercent ?? 0}%` },
   { title: "Certificate", class: "wide", cell: certificate },
 ];
 

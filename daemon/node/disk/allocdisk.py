@@ -84,6 +84,14 @@ class AllocDisk:
                 return str(directory)
         return ""
 
+    def lacks_inodes(self, directory: str) -> bool:
+        """Whether that, and not its space, is why the directory is `lacking`."""
+        try:
+            found = os.statvfs(directory)
+        except OSError:
+            return False
+        return found.f_favail == 0 < found.f_files
+
     def use(self) -> DiskUse:
         """How full the file system is."""
         found = os.statvfs(self._alloc_dir)

@@ -84,6 +84,7 @@ class DiskSpace:
         self._runners = runners
         self._on_change = on_change
         self._fullness = Fullness()
+        self._lacks_inodes = False
         #: MB that were reserved when the agent started; the highest capacity so far, and the one in the local state.
         self._reserved_mb = self._highest_mb = self._stored_mb = 0
 
@@ -112,6 +113,7 @@ class DiskSpace:
         if not fullness.note(lacking, time.monotonic()):
             return
         if lacking:
+            self._lacks_inodes = await asyncio.to_thread(self._disk.lacks_inodes, lacking)
             log.warning("the disk of %s is full; this node takes no new allocations", lacking)
         else:
             log.info("the disk has free space again; this node takes new allocations")
@@ -120,7 +122,10 @@ class DiskSpace:
     def advertise(self, node: Node) -> Node:
         """The node's record with the state and the capacity of its disk."""
         if where := self._fullness.where:
-            node = replace(node, attributes=node.attributes | {DISK_PROBLEM: f"the disk of {where} is full"})
+            problem = "has no free inodes" if self._lacks_inodes else "is full"
+            node = replace(
+                node, attributes=node.attributes | {DISK_PROBLEM: f"the disk of {where} {problem}"}
+            )
         config, free_mb = self._config, node.node_resources.disk_mb
         is_set = config.overrides.get("disk_total_mb") or config.overrides.get("disk_free_mb")
         if is_set or "disk_mb" in config.client.plugins_may_replace:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.tasks import (
+    CHECK_EVENTS,
     ENDED_AGENT,
     MEMORY_PEAK,
     OTHER_RESTARTS,
@@ -17,7 +18,7 @@ from daemon.model.tasks import (
 )
 from plugins.driver import ExitResult
 
-#: events kept for each task.
+#: events kept for each task, and as many again about its checks.
 EVENTS_MAX = 10
 REBOOTED = "The machine was restarted; the task starts again"
 
@@ -27,7 +28,12 @@ def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
     before = state.events
     if event.type == EventType.TERMINATED:
         before = tuple(_without_stderr(each) if STDERR in each.details else each for each in before)
-    return (*before, event)[-EVENTS_MAX:]
+    # a check that keeps changing must not displace the events that explain a restart
+    is_check = event.type in CHECK_EVENTS
+    alike = [at for at, each in enumerate(before) if (each.type in CHECK_EVENTS) == is_check]
+    if len(alike) >= EVENTS_MAX:
+        before = (*before[: alike[0]], *before[alike[0] + 1 :])
+    return (*before, event)
 
 
 def _without_stderr(event: TaskEvent) -> TaskEvent:

@@ -70,6 +70,8 @@ class Checks:
         """`before`: the statuses that an earlier agent has stored."""
         self._before = dict(before)
         self._states: dict[str, _CheckState] = {}
+        #: the changes of status that the owner has yet to take, each with a description.
+        self.changes: list[tuple[ServiceCheck, Health, str]] = []
 
     def set_checks(self, checks: Iterable[ServiceCheck], now_ns: int, listed: Collection[str] = ()) -> None:
         """Run exactly these checks from now on. `listed`: ids of the checks whose instances are listed already."""
@@ -100,6 +102,8 @@ class Checks:
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
         needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing
         if status != state.status and state.streak >= needed:
+            if state.status not in (Health.PENDING, Health.UNCHECKED):
+                self.changes.append((state.spec, status, _describe(state)))
             state.status = status
             if not check.may_fail:
                 state.good_since_ns = (state.good_since_ns or now_ns) if _is_good(check, status) else 0

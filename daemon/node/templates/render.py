@@ -23,6 +23,7 @@ from daemon.model.consul import LocalAgent
 from daemon.model.credentials import Secret
 from daemon.model.errors import EncampError
 from daemon.model.service import ServiceInstance
+from daemon.model.tasks import MISSING_INPUT
 from daemon.model.template import Template
 from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
@@ -242,7 +243,9 @@ class Renderer:
             if not await self.changed.wait_past(seen, timeout_s=wait_s):
                 wait_s = None
                 is_vault = not unknown and inputs.vault is not None and inputs.vault.is_real
-                self._context.note("Missing: a response from Vault" if is_vault else _missing_message(()))
+                self._context.note(
+                    f"{MISSING_INPUT}a response from Vault" if is_vault else _missing_message(())
+                )
         return {}
 
     def _ask_vault(
@@ -369,7 +372,7 @@ def _missing_message(names: Collection[str]) -> str:
     """The message that names up to three missing dependencies."""
     shown = list(names)[:3]
     more = f", and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
-    return f"Missing: {', '.join(shown)}{more}" if shown else "Missing: a response from the servers"
+    return MISSING_INPUT + (", ".join(shown) + more if shown else "a response from the servers")
 
 
 # Pins the services of a task's own allocation in the data of templates that restart the task.

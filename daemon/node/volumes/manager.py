@@ -108,6 +108,11 @@ class VolumeManager:
         """The node's record, with its plugins."""
         return replace(node, attributes=node.attributes | self._attributes)
 
+    def paths(self) -> dict[str, bool]:
+        """The directories of the volumes that are ready, and whether tasks may write to each."""
+        ready = (each for each in self._volumes.values() if each.path and each.record.status == READY)
+        return {each.path: any("writer" in mode for mode, _ in each.record.capabilities) for each in ready}
+
     def heard(self, records: Collection[DynamicVolume]) -> None:
         """Receive the complete list of the volumes of the node."""
         listed = {record.storage_id: record for record in records}

@@ -1,61 +1,41 @@
-"""Derives alerts from the state, and from the rules of `cluster status`. Pure."""
+"""Derives the alerts about jobs, their deployments and their launches. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+import re
+import shlex
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from daemon.findings import Examined, Facts, problems
+from daemon.health.batch import overdue_launch
+from daemon.health.deadlines import Deadlines
+from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
 from daemon.model.alert import Alert
-from daemon.model.authority import HTTPS
-from daemon.model.backup import BackupRepository
-from daemon.model.base import NS_PER_S
-from daemon.model.enums import JobHealth
+from daemon.model.enums import JobHealth, JobPhase
 from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Launches
-from daemon.model.server import ServerHealth
+from daemon.model.severity import Severity
+from daemon.model.variable import APPLY_RECORDS
 from daemon.model.wording import size
 from daemon.server.disruptions.waits import Waits
-from daemon.server.job_health import counts_of, health_of, reverted_deployment
-from daemon.server.job_kinds import is_parent
 from daemon.server.why.reasons import current_deployment
 from daemon.state.state import State
 
-Healths = Mapping[tuple[str, str], JobHealth]
-
-_START_NS = 600 * NS_PER_S
-_DOWN = (JobHealth.FAILED, JobHealth.BLOCKED, JobHealth.UNHEALTHY)
-_TROUBLED = (*_DOWN, JobHealth.DEGRADED, JobHealth.RESTARTING)
-#: the job may recover or fail again, so its alerts neither begin nor end.
-UNDECIDED = (JobHealth.PENDING, JobHealth.DEPLOYING)
-_EXAMINED = frozenset((*_TROUBLED, *UNDECIDED, JobHealth.REVERTED))
+Healths = Mapping[tuple[str, str], Assessment]
 
 
-def of_state(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
-    """The conditions and latest events of jobs, nodes and notifiers."""
-    for key, health in healths.items():
-        if health in _EXAMINED and (job := state.job(*key)) is not None and not is_parent(job):
-            yield from _of_job(state, job, health)
+def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
+    """Their conditions and latest events."""
+    for key, found in healths.items():
+        if found.severity.is_problem or found.phase is JobPhase.REVERTED:
+            job = state.job(*key)
+            if job is not None and not is_parent(job):
+                yield from _of_job(state, job, found)
     for row in state.table("launches").values():
         if (job := state.job(row.namespace, row.job_id)) is not None and is_parent(job) and not job.stop:
             yield from _of_launches(state, job, row, now_ns)
     yield from _oom_kills(state)
-    for node in state.nodes():
-        if node.lost:
-            yield Alert(
-                id=f"node/{node.name}/down/{node.id[:8]}",
-                summary=f"node {node.name} is {node.status}",
-                critical=True,
-                node_id=node.id,
-                since_ns=state.calendar.day_ns(node.status_updated_at_ns),
-            )
-        elif node.disk_problem:
-            summary = f"node {node.name}: {node.disk_problem}"
-            yield Alert(id=f"node/{node.name}/disk", summary=summary, critical=True, node_id=node.id)
-    for row in state.table("notifiers").values():
-        yield from _found(
-            f"cluster/notifier/{row.name}", "Notifiers", Facts(0, notifiers={row.name: row.problem})
-        )
 
 
 def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
@@ -71,10 +51,12 @@ def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
     )
 
 
-def _of_job(state: State, job: Job, health: JobHealth) -> Iterator[Alert]:
-    if health in _TROUBLED:
-        text = "{} has failed" if health == JobHealth.FAILED else f"{{}} is {health}"
-        yield _about(job.key, "job/{}", text, critical=health in _DOWN)
+def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
+    if found.severity.is_problem and found.health is not JobHealth.REVERTED:
+        text = "{} has failed" if found.health is JobHealth.FAILED else f"{{}} is {found.health}"
+        if found.problem:
+            text += f": {found.problem}"
+        yield _about(job.key, "job/{}", text, critical=found.severity is Severity.CRITICAL)
     if (failed := current_deployment(state, job)) is not None and not failed.active:
         text = f"the deployment of version {job.version} of {{}} has failed"
         yield _about(job.key, "deployment/{}", text, since_ns=state.calendar.day_ns(failed.modify_time_ns))
@@ -110,23 +92,17 @@ def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator
             since_ns=last.ended_ns,
             event_ns=last.ended_ns,
         )
-    for run in reversed(row.runs):
-        child = None if run.outcome else state.job(job.namespace, run.job_id)
-        if run.outcome == "skipped" and run is row.runs[0]:
-            text = f"a launch of {{}} was skipped: {run.reason}"
-        elif child and _is_waiting(state, child, now_ns):
-            text = "a launch of {} has not started"
-        else:
-            continue
+    if (launch := stuck_launch(state, job, Deadlines(now_ns))) is not None:
+        text = "a launch of {} is not running"
+        since_ns = state.calendar.day_ns(launch.submit_time_ns)
+        yield _about(job.key, "launch/{}/not-started", text, launch_id=launch.id, since_ns=since_ns)
+    elif row.runs and (run := row.runs[0]).outcome == "skipped":
+        text = f"a launch of {{}} was skipped: {run.reason}"
         yield _about(job.key, "launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
-        return
-
-
-def _is_waiting(state: State, launch: Job, now_ns: int) -> bool:
-    """It fits on no node, or its tasks take very long to start. Waiting for `max_running` is intended."""
-    counts = counts_of(state, launch, state.summary(*launch.key), now_ns)
-    health, is_late = health_of(state, launch, counts), now_ns - launch.submit_time_ns > _START_NS
-    return health == JobHealth.BLOCKED or (health == JobHealth.PENDING and counts.starting > 0 and is_late)
+    if overdue_launch(state, job, Deadlines(now_ns)) is not None:
+        yield _about(
+            job.key, "launch/{}/overdue", "a launch of {} has been running for longer than its period"
+        )
 
 
 def _oom_kills(state: State) -> Iterator[Alert]:
@@ -142,54 +118,13 @@ def _oom_kills(state: State) -> Iterator[Alert]:
             )
 
 
-def of_servers(members: Iterable[ServerHealth], removed: Iterable[str]) -> Iterator[Alert]:
-    """`removed`: the names of dead servers that the autopilot has removed, which does not repair them."""
-    for name in (*(each.name or each.id for each in members if each.status == "failed"), *removed):
-        yield Alert(id=f"cluster/server/{name}", summary=f"server {name} is down", critical=True)
-
-
-def ids_of_agent(name: str) -> dict[str, str]:
-    """The alerts that only an examination of the agent can decide, with their checks."""
-    return {
-        f"node/{name}/disk": "Disks",
-        f"cluster/certificate/{name}": "Certificates",
-        f"cluster/snapshot/{name}": "Backups",
-    }
-
-
-def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
-    """Its disk, certificate and snapshots."""
-    # without a leader, the rules do not judge the backups of the whole cluster
-    facts = Facts(agent.said.wall_ns, has_leader=False, agents=[agent])
-    for id_, check in ids_of_agent(agent.name).items():
-        yield from _found(id_, check, facts, node_id=node_id)
-
-
-def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:
-    """Backups that have failed or are overdue, and the expiry of the CA."""
-    if (authority := state.table("authorities").get(HTTPS)) is not None:
-        facts = Facts(day_ns, ca_expires_ns=authority.signing_root.expires_ns)
-        yield from _found("cluster/ca", "Certificates", facts)
-    rows: dict[tuple[str, str], list[BackupRepository]] = {}
-    for row in state.volumes.repositories.values():
-        rows.setdefault((row.namespace, row.volume_name), []).append(row)
-    for target in state.table("backup_targets").values():
-        facts = Facts(day_ns, targets=[target], repositories=rows.get(("", ""), ()))
-        yield from _found(f"cluster/state-backup/{target.name}", "Backups", facts)
-    for each in state.table("volumes").values():
-        if own := rows.get((each.namespace, each.name)):
-            id_ = f"cluster/backup/{each.namespace}/{each.name}"
-            yield from _found(
-                id_, "Backups", Facts(day_ns, volumes=[each], repositories=own), namespace=each.namespace
-            )
-
-
-def _found(id_: str, check: str, facts: Facts, **fields: Any) -> Iterator[Alert]:
-    for each in problems(facts, check)[:1]:
-        yield Alert(
-            id=id_,
-            summary=each.text[:500],
-            critical=each.level == "critical",
-            details=(each.advice,),
-            **fields,
-        )
+def of_apply_set(namespace: str, path: str, error: str) -> Alert:
+    """`path`: that of the set's record. The details quote it, so they are only for those who may read it."""
+    cause = re.sub(r"://[^/\s]*@", "://", error)
+    return Alert(
+        id=f"deployment/{namespace}/{path}",
+        summary=f"`apply -watch` cannot apply the newest commit of the set {path.removeprefix(APPLY_RECORDS)}",
+        namespace=namespace,
+        # further lines quote the files
+        details=(cause.splitlines()[0], f"See `encamp var get -namespace {namespace} {shlex.quote(path)}`."),
+    )

@@ -7,38 +7,35 @@ Without a notifier it is idle, and the alerts are derived when somebody lists th
 from __future__ import annotations
 
 import asyncio
-import heapq
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from math import inf
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.api.diagnosis import Diagnosis
-from daemon.findings import Examined
-from daemon.model.alert import Alert, Reported, StoredNotifier
+from daemon.model.alert import UPTIME_NS, Alert, Reported, StoredNotifier
 from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
-from daemon.server.alerts import conditions
+from daemon.model.variable import APPLY_RECORDS
+from daemon.server.alerts import cluster_conditions, conditions
 from daemon.server.alerts.messages import compose
-from daemon.server.alerts.rules import Grouping, Tracker
+from daemon.server.alerts.rules import Grouping, Tracker, silenced_until
+from daemon.server.alerts.survey import Examine, Survey
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.disruptions.waits import Waits
 from daemon.server.ingress.routes import RouteController
 from daemon.server.ingress.status import Status as RouteStatus
+from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
-from daemon.state.commands import AlertsReport
+from daemon.state.commands import AlertsReport, LeaderAlive
 from gossip import Status
 from plugins.loops import keep_running
 
-#: (id, whether it is that of a server) -> what that agent says about itself.
-Examine = Callable[[str, bool], Awaitable[Diagnosis]]
-
 INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
-#: how often the servers and some of the nodes are examined, and how long they have to respond.
-_SURVEY_S, _SURVEYED_NODES, _EXAMINE_S = 60.0, 200, 3.0
+#: how long jobs are assessed before other tasks of the event loop run.
+_TURN_S = 0.01
 
 
 class AlertController(Controller):
@@ -56,6 +53,7 @@ class AlertController(Controller):
         examine: Examine,
         routes: RouteController,
         waits: Waits,
+        encrypter: Encrypter,
     ) -> None:
         super().__init__(context)
         self._members = members
@@ -63,20 +61,19 @@ class AlertController(Controller):
         self._examine = examine
         self._routes = routes
         self._waits = waits
-        self._surveying = asyncio.Lock()
+        self._encrypter = encrypter
+        self._is_new = True
         self.reset()
 
     def reset(self) -> None:
         """Forget all timers and examinations."""
         self._tracker = Tracker()
         self._groupings: dict[str, Grouping] = {}
-        self._surveyed_s = -inf
-        #: by (id, is a server): when an agent was last asked, and the alerts from its last response.
-        self._asked: dict[tuple[str, bool], float] = {}
-        self._of_agents: dict[tuple[str, bool], tuple[Alert, ...]] = {}
-        self._surveyed: list[Alert] = []
-        #: the names of the agents that have not responded to this leader yet.
-        self._unexamined: set[str] = set()
+        #: a rule has failed in the last pass, so the absence of an alert says nothing.
+        self._is_incomplete = False
+        self._survey = Survey(self._context, self._members, self._examine)
+        #: the alerts about the sets of `apply`, and the index of the variables that they come from.
+        self._of_sets: tuple[int, list[Alert]] = 0, []
 
     def observe(self, changes: Changes) -> None:
         """Wake for the first notifier."""
@@ -89,13 +86,16 @@ class AlertController(Controller):
 
     async def current(self) -> list[Alert]:
         """The conditions that hold now."""
-        await self._survey()
-        spans = self._tracker.spans
-        found = {
-            each.id: each for each in self._derive(self._context.health.jobs()) if each.status == "firing"
-        }
+        await self._survey.refresh()
+        found = {each.id: each for each in self._derive(await self._assess_jobs()) if each.status == "firing"}
+        spans, day_ns = self._tracker.spans, self._context.clock.wall_ns()
+        silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
         return [
-            replace(each, since_ns=spans[id_].alert.since_ns) if id_ in spans else each
+            replace(
+                each,
+                since_ns=spans[id_].alert.since_ns if id_ in spans else each.since_ns,
+                silenced_until_ns=silenced_until(silences, each),
+            )
             for id_, each in found.items()
         ]
 
@@ -105,14 +105,18 @@ class AlertController(Controller):
         if not state.table("notifiers"):
             self._tracker, self._groupings = Tracker(), {}
             return None
-        await self._survey()
-        began_s, healths = clock.mono_s(), self._context.health.jobs()
+        await self._show_alive()
+        await self._survey.refresh()
+        began_s = clock.mono_s()
+        healths = await self._assess_jobs()
 
         def is_undecided(alert: Alert) -> bool:
-            if alert.job_id:
-                return healths.get((alert.namespace, alert.job_id)) in conditions.UNDECIDED
-            names = self._unexamined.intersection(alert.id.split("/"))
-            return any(alert.id in conditions.ids_of_agent(name) for name in names)
+            if self._is_incomplete:
+                return True
+            if not alert.job_id:
+                return self._survey.is_undecided(alert)
+            found = healths.get((alert.namespace, alert.job_id))
+            return found is not None and found.is_undecided
 
         reported = list(state.table("reported").values())
         self._tracker.update(self._derive(healths), reported, is_undecided, clock.now_ns(), clock.wall_ns())
@@ -137,9 +141,10 @@ class AlertController(Controller):
             time_ns=now_ns, name=notifier.name, forgotten=tuple(tracker.obsolete(notifier, said))
         )
         news, is_more_coming = tracker.news(notifier, said, list(state.table("silences").values()))
-        if not self._groupings[notifier.name].is_complete(
-            {each.alert.id for each in news}, is_more_coming, now_ns
-        ):
+        ids = {each.alert.id for each in news}
+        firing = (each.alert for each in news if each.alert.status == "firing")
+        is_urgent = any(alert.critical and alert.kind == "job" for alert in firing)
+        if not self._groupings[notifier.name].is_complete(ids, is_more_coming, now_ns, is_urgent=is_urgent):
             return command
         message = compose(
             state, [each.alert for each in news], self._context.ids.new(), now_ns, tracker.day_ns
@@ -149,39 +154,63 @@ class AlertController(Controller):
 
     def _derive(self, healths: conditions.Healths) -> Iterator[Alert]:
         """Of two alerts with the same id, the later one counts."""
-        context, members = self._context, self._members()
-        dead = {each.record.name for each in self._pool() if each.status is Status.FAILED}
-        yield from self._surveyed
-        yield from RouteStatus(context.state, self._routes, context.clock.wall_ns()).alerts()
-        yield from conditions.of_servers(members, sorted(dead - {each.name for each in members}))
-        yield from conditions.of_waits(context.state, self._waits, context.clock.now_ns())
-        yield from conditions.of_state(context.state, healths, context.clock.now_ns())
-
-    async def _survey(self) -> None:
-        """Check disks, certificates and backups, if that is due. Nodes take turns."""
         state, clock = self._context.state, self._context.clock
-        async with self._surveying:
-            if clock.mono_s() < self._surveyed_s + _SURVEY_S:
-                return
-            servers = {(each.id, True): each.name for each in self._members()}
-            names = {(each.id, False): each.name for each in state.nodes()} | servers
-            self._asked = {key: self._asked.get(key, -inf) for key in names}
-            ready = ((each.id, False) for each in state.nodes() if not each.lost)
-            chosen = (*servers, *heapq.nsmallest(_SURVEYED_NODES, ready, key=self._asked.__getitem__))
-            await asyncio.gather(*(self._ask(*key, names[key]) for key in chosen))
-            self._of_agents = {key: found for key, found in self._of_agents.items() if key in names}
-            self._unexamined = {name for key, name in names.items() if key not in self._of_agents}
-            self._surveyed = [each for found in self._of_agents.values() for each in found]
-            self._surveyed += conditions.of_schedules(state, clock.wall_ns())
-            self._surveyed_s = clock.mono_s()
+        now_ns = clock.now_ns()
+        pool = self._pool()
+        alive = {each.record.name for each in pool if each.status is Status.ALIVE}
+        dead = {each.record.name for each in pool if each.status is Status.FAILED} - alive
+        sources: tuple[Callable[[], Iterable[Alert]], ...] = (
+            self._survey.alerts,
+            lambda: RouteStatus(state, self._routes, clock.wall_ns()).alerts(healths),
+            lambda: cluster_conditions.of_servers(self._members(), alive, dead),
+            lambda: cluster_conditions.of_quorum(state),
+            lambda: cluster_conditions.of_nodes(state, now_ns),
+            lambda: cluster_conditions.of_volumes(state, now_ns),
+            lambda: cluster_conditions.of_notifiers(state),
+            lambda: conditions.of_waits(state, self._waits, now_ns),
+            lambda: conditions.of_jobs(state, healths, now_ns),
+            self._failing_sets,
+        )
+        was_incomplete, self._is_incomplete = self._is_incomplete, False
+        for source in sources:
+            try:
+                yield from source()
+            except Exception as error:  # a fault in one rule must not silence the others
+                if not was_incomplete:
+                    self.log.exception("internal error in a rule for alerts")
+                self._is_incomplete = True
+                yield cluster_conditions.of_broken_rule(error)
 
-    async def _ask(self, id_: str, is_server: bool, name: str) -> None:
-        self._asked[id_, is_server] = self._context.clock.mono_s()
-        try:
-            async with asyncio.timeout(_EXAMINE_S):
-                agent = Examined(name, is_server, await self._examine(id_, is_server))
-        except (EncampError, TimeoutError) as error:
-            # it may be of an older version; if it is down, that is an alert of its own
-            self.log.debug("cannot examine %s: %r", name, error)
-        else:
-            self._of_agents[id_, is_server] = tuple(conditions.of_agent(agent, "" if is_server else id_))
+    async def _assess_jobs(self) -> conditions.Healths:
+        """A new leader may have to look at every allocation, so this fills the cache in turns."""
+        health, mono_s = self._context.health, self._context.clock.mono_s
+        now_ns = health.refresh()
+        turn_ends_s = mono_s() + _TURN_S
+        for key, job, _ in list(self._context.state.jobs_from()):
+            health.at(now_ns, key, job)
+            if mono_s() > turn_ends_s:
+                await asyncio.sleep(0)
+                now_ns = health.refresh()
+                turn_ends_s = mono_s() + _TURN_S
+        return health.jobs()
+
+    async def _show_alive(self) -> None:
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        row = state.table("uptime").get("")
+        is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
+        if is_due and state.feature_level >= LeaderAlive.since:
+            day_ns = self._context.clock.wall_ns()
+            await self._context.propose(LeaderAlive(time_ns=now_ns, day_ns=day_ns, is_first=self._is_new))
+            self._is_new = False
+
+    def _failing_sets(self) -> list[Alert]:
+        state = self._context.state
+        if (index := state.table_index("variables")) != self._of_sets[0]:
+            found = []
+            for sealed in state.variables.below(APPLY_RECORDS):
+                # a record that cannot be decrypted must not keep the other alerts back
+                with suppress(EncampError):
+                    if error := self._encrypter.open(sealed).items.get("error", "").strip():
+                        found.append(conditions.of_apply_set(sealed.namespace, sealed.path, error))
+            self._of_sets = index, found
+        return self._of_sets[1]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC
@@ -43,7 +44,13 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
                     *lines[: _LINES - 1],
                     f"Latest failure: {answer.failures[0].subject}: {answer.failures[0].message}",
                 )
-        listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines[:_LINES])))
+        lines = lines[:_LINES]
+        if alert.job_id and alert.status != "resolved":
+            lines = (
+                *lines,
+                f"See `encamp job why -namespace {alert.namespace} {shlex.quote(alert.job_id)}`.",
+            )
+        listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines)))
     counts = Counter(str(each.status) for each in alerts)
     return Message(id=id_, time_ns=day_ns, alerts=tuple(listed), counts=dict(sorted(counts.items())))
 
@@ -51,8 +58,12 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
 def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
     """Says so if a condition has ended without a recovery."""
     job = state.job(alert.namespace, alert.job_id)
-    if (alert.job_id and job is None) or (alert.node_id and state.node(alert.node_id) is None):
+    if _is_gone(state, alert):
         return ("It was removed from the cluster.",)
+    if (node := state.node(alert.node_id)) is not None and node.lost:
+        return (f"The node is {node.status}.",)
+    if job is not None and not job.stop and not any(group.count for group in job.task_groups):
+        return ("The job was scaled to 0.",)
     if (
         job is not None
         and alert.kind == "deployment"
@@ -62,6 +73,28 @@ def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
     ):
         return ("The job still runs the earlier version.",)
     return ("The job was stopped.",) if job is not None and job.stop else ()
+
+
+def _is_gone(state: State, alert: Alert) -> bool:
+    """Whether the object that the alert is about no longer exists."""
+    if alert.job_id:
+        return state.job(alert.namespace, alert.job_id) is None
+    if alert.node_id:
+        return state.node(alert.node_id) is None
+    match alert.id.split("/"):
+        case ["cluster", "backup" | "volume", namespace, name, *_]:
+            return all(volume.key[:2] != (namespace, name) for volume in state.table("volumes").values())
+        case ["cluster", "state-backup", name]:
+            return name not in state.table("backup_targets")
+        case ["cluster", "notifier", name]:
+            return name not in state.table("notifiers")
+        case ["cluster", "server", name]:
+            return all(name not in (server.name, server.id) for server in state.servers())
+        case ["cluster", "token", _]:
+            return True  # nothing prolongs a token
+        case ["deployment", namespace, *path]:
+            return state.variables.get(namespace, "/".join(path)) is None
+    return False
 
 
 def own_ui_url(served_at: str, rpc_address: str, name: str) -> str:

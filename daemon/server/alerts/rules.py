@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from daemon.model.alert import EVENT_NS, Alert, Reported, Silence, StoredNotifier
+from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier
 from daemon.model.base import NS_PER_S
 
 #: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to MEMORY_NS.
@@ -22,13 +22,17 @@ MEMORY_NS = 3600 * NS_PER_S
 REPEAT_NS = 1800 * NS_PER_S
 #: a message is sent when nothing was added for QUIET_NS, or after GATHER_NS, but not within GAP_NS of the last one.
 QUIET_NS, GATHER_NS, GAP_NS = 5 * NS_PER_S, 60 * NS_PER_S, 30 * NS_PER_S
+#: the same as GATHER_NS for a message about a job that is down.
+URGENT_NS = 20 * NS_PER_S
+#: an open alert is sent again when it has become critical anew for this long, or this long after its rejection.
+RELAPSE_NS, REJECTED_NS = 60 * NS_PER_S, 120 * NS_PER_S
 #: limits the size of a log entry.
 CHANGES_MAX = 2000
 
 
-def silenced_until(silences: Iterable[Silence], id_: str) -> int:
+def silenced_until(silences: Iterable[Silence], alert: Alert) -> int:
     """The end of the longest silence of this alert, which may be past; 0: it has none."""
-    return max((each.until_ns for each in silences if each.covers(id_)), default=0)
+    return max((each.until_ns for each in silences if each.covers(alert)), default=0)
 
 
 @dataclass(slots=True)
@@ -38,6 +42,15 @@ class Span:
     alert: Alert
     first_ns: int
     last_ns: int
+    #: the same for its latest time as a critical one; 0: it has had none.
+    critical_first_ns: int = 0
+    critical_last_ns: int = 0
+
+    def note_critical(self, now_ns: int, before_ns: int) -> None:
+        """`before_ns`: the time of the previous pass."""
+        if not self.critical_first_ns or before_ns - self.critical_last_ns >= CLEAR_NS:
+            self.critical_first_ns = now_ns
+        self.critical_last_ns = now_ns
 
 
 class Tracker:
@@ -68,10 +81,16 @@ class Tracker:
         for id_, alert in (self.alerts | open_).items():
             if alert.status == "firing" and id_ not in self.spans:
                 self.spans[id_] = Span(replace(alert, since_ns=alert.since_ns or day_ns), now_ns, now_ns)
+                if id_ in open_ and alert.critical:
+                    # an earlier leader has reported this outage
+                    self.spans[id_].critical_first_ns = 1
+                    self.spans[id_].critical_last_ns = now_ns + RELAPSE_NS
         for id_, span in list(self.spans.items()):
             if id_ in self.alerts and self.alerts[id_].status == "firing":
                 self.alerts[id_] = replace(self.alerts[id_], since_ns=span.alert.since_ns)
                 span.last_ns = now_ns
+                if self.alerts[id_].critical:
+                    span.note_critical(now_ns, self.now_ns)
             elif is_undecided(span.alert):
                 span.last_ns = now_ns
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
@@ -87,7 +106,7 @@ class Tracker:
             old = said.get(id_)
             wait_ns = self._wait_ns(notifier, alert, old) if notifier.spec.wants(alert) else None
             at_ns = self.day_ns if alert.status == "firing" else alert.event_ns
-            if wait_ns is None or wait_ns > GAP_NS or silenced_until(silences, id_) > at_ns:
+            if wait_ns is None or wait_ns > GAP_NS or silenced_until(silences, alert) > at_ns:
                 continue
             if wait_ns > 0:
                 is_more_coming = True
@@ -100,8 +119,11 @@ class Tracker:
             if old.alert.status == "firing" and notifier.spec.wants(old.alert):
                 absent_ns = self.now_ns - self.spans[id_].last_ns
                 if absent_ns >= min(MEMORY_NS, CLEAR_NS * 4**old.relapses):
-                    due[id_] = replace(old, alert=replace(old.alert, status="resolved"), time_ns=self.now_ns)
-        return sorted(due.values(), key=lambda each: each.alert.order)[:CHANGES_MAX], is_more_coming
+                    ended = replace(old.alert, status="resolved")
+                    due[id_] = replace(old, alert=ended, time_ns=self.now_ns, is_rejected=False)
+        # what was rejected may be so again, and must not take other news with it
+        fresh = [each for id_, each in due.items() if not (id_ in said and said[id_].is_rejected)]
+        return sorted(fresh or due.values(), key=lambda each: each.alert.order)[:CHANGES_MAX], is_more_coming
 
     def _wait_ns(self, notifier: StoredNotifier, alert: Alert, old: Reported | None) -> int | None:
         """How long until the alert is due; None: there is nothing to say now."""
@@ -110,11 +132,25 @@ class Tracker:
             old and old.alert.event_ns == alert.event_ns
         )
         if old is not None and old.alert.status == "firing":
-            is_worse = alert.critical and not old.alert.critical
-            return 0 if may_repeat and alert.status == "firing" and (is_new or is_worse) else None
+            if alert.status != "firing":
+                return None
+            return 0 if is_new and may_repeat else self._wait_again_ns(notifier.spec, alert, old)
         if alert.status == "firing":
             return 0 if is_new else self.spans[alert.id].first_ns + notifier.spec.after_ns - self.now_ns
         return 0 if is_new and may_repeat else None
+
+    def _wait_again_ns(self, spec: Notifier, alert: Alert, old: Reported) -> int | None:
+        """The same for a condition that the notifier has reported, and that still holds."""
+        critical_ns = self.spans[alert.id].critical_first_ns
+        if old.is_rejected:
+            return old.time_ns + REJECTED_NS - self.now_ns
+        if not alert.critical:
+            return None
+        if not old.alert.critical:
+            return critical_ns + spec.after_ns - self.now_ns
+        if critical_ns > old.time_ns:
+            return critical_ns + max(spec.after_ns, RELAPSE_NS) - self.now_ns
+        return old.time_ns + spec.repeat_ns - self.now_ns if spec.repeat_ns else None
 
     def obsolete(self, notifier: StoredNotifier, said: Mapping[str, Reported]) -> list[str]:
         """The ids of the records that no decision needs any more."""
@@ -140,7 +176,9 @@ class Grouping:
     seen_ns: int = 0
     sent_ns: int = 0
 
-    def is_complete(self, ids: set[str], is_more_coming: bool, now_ns: int) -> bool:
+    def is_complete(
+        self, ids: set[str], is_more_coming: bool, now_ns: int, *, is_urgent: bool = False
+    ) -> bool:
         """Whether to send the news with these ids now."""
         if not ids:
             return False
@@ -150,5 +188,6 @@ class Grouping:
         if is_more_coming or not ids <= self.ids:
             self.grown_ns = now_ns
         self.ids, self.seen_ns = self.ids | ids, now_ns
-        is_over = now_ns - self.grown_ns >= QUIET_NS or now_ns - self.first_ns >= GATHER_NS
+        gather_ns = URGENT_NS if is_urgent else GATHER_NS
+        is_over = now_ns - self.grown_ns >= QUIET_NS or now_ns - self.first_ns >= gather_ns
         return is_over and now_ns - self.sent_ns >= GAP_NS

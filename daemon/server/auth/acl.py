@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from typing import Any, NamedTuple
 
 from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Entry, Role, is_loopback, refuse
-from daemon.api.acl import ACL_BOOTSTRAP, TokenResponse
+from daemon.api.acl import ACL_BOOTSTRAP, TOKENS, TokenResponse
 from daemon.api.output import readable
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
@@ -69,12 +69,17 @@ class Acl:
         self._running: dict[asyncio.Timeout, tuple[Any, Call]] = {}
         self._refusals: dict[asyncio.Timeout, EncampError] = {}
         self._timer: asyncio.TimerHandle | None = None
+        #: by accessor: the time of day at which a token that expires was last presented to this server.
+        self.token_use: dict[str, int] = {}
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
         if "policies" in changes.tables:
             self._compiled.clear()
             self._attached = None
+        for accessor in changes.keys_of(TOKENS.table) if self.token_use else ():
+            if accessor not in self._context.state.acl.tokens:
+                self.token_use.pop(accessor, None)
         if changes.reset:
             # a restore usually removes the token that has asked for it, which must still learn that it has succeeded
             self._running = {
@@ -148,6 +153,8 @@ class Acl:
                 rights = self._keep(key, Rights(everywhere, filter(None, [acl.policies.get(ANONYMOUS)])))
         elif self._context.has_acls and (token := acl.tokens.with_hash(hash_of(secret))) is not None:
             call.bearer = Bearer("token", token.accessor_id, token.name)
+            if token.expiration_time_ns:
+                self.token_use[token.accessor_id] = self._context.clock.wall_ns()
             if token.is_expired(self._context.clock.wall_ns()):
                 refuse(
                     call.operation.name, f"{call.bearer} has expired; create a new one, or use `encamp login`"

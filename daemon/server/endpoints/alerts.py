@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Iterable
+from fnmatch import fnmatchcase
 from typing import Any
 
 from msgspec.structs import replace
@@ -13,8 +14,10 @@ from daemon.api import catalog as api
 from daemon.model.acl import as_kind
 from daemon.model.alert import (
     KINDS,
+    OUTAGES_SINCE,
     REDACTED,
     SECRET_FIELDS,
+    VOLUME_EVENTS,
     Alert,
     Message,
     NotifierStatus,
@@ -24,17 +27,18 @@ from daemon.model.alert import (
     is_webhook,
 )
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.alerts.rules import silenced_until
+from daemon.server.alerts.cluster_conditions import lost_nodes
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.leader import Leader
-from daemon.server.queries import check_namespace, listed, page
-from daemon.state.commands import NotifierPut, SilencePut
+from daemon.server.queries import check_namespace, listed, namespace_of, page
+from daemon.state.commands import LostNodesDismiss, NotifierPut, SilencePut
 
 _SILENCE_MAX_NS = 366 * 24 * 3600 * NS_PER_S
+_OWN_SILENCES_MAX = 20
 
 
 class AlertEndpoints(ResourceEndpoints):
@@ -57,45 +61,93 @@ class AlertEndpoints(ResourceEndpoints):
             if not alert.namespace:
                 return has("node:read" if alert.kind == "node" else "operator:read")
             return is_listed(alert.namespace) and (
-                alert.kind != "cluster" or has("host-volume-read", alert.namespace)
+                not alert.is_about_volume or has("host-volume-read", alert.namespace)
             )
 
         current = await self._leader().alerts.current()
         found = (each for each in current if may_see(each) and each.id.startswith(request.prefix))
         taken, token = page(sorted(found, key=lambda each: each.order), lambda each: each.order, request)
-        silences = self._silences()
+        silences = (
+            each
+            for each in self._silences()
+            if has("operator:read") or (each.namespace and is_listed(each.namespace))
+        )
         return api.AlertListResponse(
             index=self._context.state.index,
             next_token=token,
-            alerts=tuple(
-                replace(each, silenced_until_ns=silenced_until(silences, each.id)) for each in taken
-            ),
-            silences=silences if has("operator:read") else (),
+            alerts=tuple(_readable(each, call) for each in taken),
+            silences=tuple(silences),
         )
 
     def _silences(self) -> tuple[Silence, ...]:
-        rows = sorted(self._context.state.table("silences").values(), key=lambda each: each.pattern)
+        rows = sorted(self._context.state.table("silences").values(), key=lambda each: each.key)
         return tuple(each for each in rows if each.until_ns > self._context.clock.wall_ns())
+
+    @handles(api.ALERT_DISMISS)
+    async def dismiss(self, request: api.DismissRequest, call: Call) -> api.Empty:
+        """End the alerts of lost nodes."""
+        now_ns, wanted = self._context.clock.now_ns(), request.node[:512]
+        ids = sorted(
+            row.id
+            for row in lost_nodes(self._context.state, now_ns)
+            if wanted == row.name
+            or fnmatchcase(row.name, wanted)
+            or (len(wanted) >= 8 and row.id.startswith(wanted))
+        )
+        if not ids:
+            raise NotFound(f"no lost node has the name or id {wanted!r}; `encamp alerts` lists them")
+        changes = await self._context.propose(LostNodesDismiss(time_ns=now_ns, node_ids=tuple(ids)))
+        return api.Empty(index=changes.index)
+
+    @handles(api.ALERT_SILENCE_OWN)
+    async def silence_own(self, request: api.SilenceRequest, call: Call) -> api.Empty:
+        """Like `silence`, within one namespace. No team can use up the silences of the cluster."""
+        row = self._silence_of(replace(request, in_namespace=True), call)
+        others = [
+            each for each in self._silences() if each.namespace == row.namespace and each.key != row.key
+        ]
+        if request.duration_ns and len(others) >= _OWN_SILENCES_MAX:
+            raise Conflict(f"the namespace already has {_OWN_SILENCES_MAX} silences; end one first")
+        return await self._put_silence(row)
 
     @handles(api.ALERT_SILENCE)
     async def silence(self, request: api.SilenceRequest, call: Call) -> api.Empty:
         """Begin, change or end a silence."""
+        return await self._put_silence(self._silence_of(request, call))
+
+    async def _put_silence(self, row: Silence) -> api.Empty:
+        changes = await self._context.propose(SilencePut(time_ns=self._context.clock.now_ns(), silence=row))
+        return api.Empty(index=changes.index)
+
+    def _silence_of(self, request: api.SilenceRequest, call: Call) -> Silence:
+        """Raises: InvalidInput, NotFound."""
         context, pattern = self._context, request.pattern.rstrip("/")
         if pattern.partition("/")[0] not in (*KINDS, "*"):
             raise InvalidInput(
                 f"a pattern begins with {', '.join(KINDS)} or *, as in job/default/web; `encamp alerts` shows the ids"
             )
-        if max(len(pattern), len(request.comment)) > 512:
-            raise InvalidInput("the pattern and the comment may each have at most 512 characters")
+        if max(len(pattern), len(request.comment), len(request.job_id), len(request.node)) > 512:
+            raise InvalidInput(
+                "the pattern, the selectors and the comment may each have at most 512 characters"
+            )
         if not 0 <= request.duration_ns <= _SILENCE_MAX_NS:
             raise InvalidInput("the duration of a silence must be between 0s and 366d")
-        if not request.duration_ns and all(each.pattern != pattern for each in self._silences()):
-            raise NotFound(f"no silence has the pattern {pattern!r}; `encamp alerts` lists them")
-        until_ns = context.clock.wall_ns() + request.duration_ns
-        row = Silence(pattern=pattern, until_ns=until_ns, comment=request.comment, author=context.who(call))
-        return api.Empty(
-            index=(await context.propose(SilencePut(time_ns=context.clock.now_ns(), silence=row))).index
+        row = Silence(
+            pattern=pattern,
+            until_ns=context.clock.wall_ns() + request.duration_ns,
+            comment=request.comment,
+            author=context.who(call),
+            namespace=namespace_of(request.namespace) if request.in_namespace or request.job_id else "",
+            job_id=request.job_id,
+            node=request.node,
         )
+        if row.namespace and row.node:
+            raise InvalidInput("the alerts of a node belong to no namespace or job; use two silences")
+        if row.namespace and request.duration_ns and context.state.scopes.namespace(row.namespace) is None:
+            raise NotFound(f"there is no namespace {row.namespace[:140]!r}")
+        if not request.duration_ns and all(each.key != row.key for each in self._silences()):
+            raise NotFound(f"no silence has the pattern {row.key!r}; `encamp alerts` lists them")
+        return row
 
     def visible(self, request: Any, call: Call) -> Iterable[StoredNotifier]:
         """All notifiers."""
@@ -112,6 +164,10 @@ class AlertEndpoints(ResourceEndpoints):
         """Check a notifier without sending anything, and store it."""
         context, spec, deliveries = self._context, request.notifier, self._leader().deliveries
         check_notifier(spec)
+        if VOLUME_EVENTS in spec.events and context.state.feature_level < OUTAGES_SINCE:
+            raise Unavailable(
+                f'the event "{VOLUME_EVENTS}" needs version 0.5; finish the upgrade of the servers first'
+            )
         for name in spec.namespaces:
             if context.state.scopes.namespace(name) is None:
                 raise InvalidInput(
@@ -154,3 +210,12 @@ class AlertEndpoints(ResourceEndpoints):
         ):
             raise Conflict(f"the test of notifier {row.name!r} failed: {problem}")
         return api.Empty(index=self._context.state.index)
+
+
+def _readable(alert: Alert, call: Call) -> Alert:
+    """The alert of a set of `apply` quotes a variable in its first detail."""
+    if alert.kind != "deployment" or alert.job_id:
+        return alert
+    path = alert.id.split("/", 2)[2]
+    may_read = call.rights.has_variable("read-variables", alert.namespace, path, ())
+    return alert if may_read else replace(alert, details=alert.details[1:])

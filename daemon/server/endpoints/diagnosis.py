@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.base import decode, encode
@@ -10,6 +15,8 @@ from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.probe import PROBE_S
 from daemon.server.cluster.directory import Directory
 from daemon.server.cluster.peers import Peers
+
+_LISTENERS_S = 0.5
 
 
 class DiagnosisEndpoints:
@@ -24,15 +31,23 @@ class DiagnosisEndpoints:
     @handles(api.SERVER_DIAGNOSE)
     async def diagnose(self, request: api.IdQuery, call: Call) -> api.Diagnosis:
         """The diagnosis of the server with this id."""
-        servers = self._directory.all()
-        others = await self._peers.listeners(each for each in servers.values() if each.id != request.id)
-        asked = api.DiagnoseRequest(listeners=tuple(address for each in others for address in each.listeners))
-        return await self._ask(request.id, asked)
+        asked = api.DiagnoseRequest(listeners=await self._listeners_besides(request.id))
+        return replace(await self._ask(request.id, asked), token_use={})
+
+    async def _listeners_besides(self, id_: str) -> tuple[str, ...]:
+        others = await self._peers.listeners(
+            each for each in self._directory.all().values() if each.id != id_
+        )
+        return tuple(address for each in others for address in each.listeners)
 
     async def examine(self, id_: str, is_server: bool) -> api.Diagnosis:
-        """For alerts: the diagnosis of a node or a server, without probing any port."""
+        """For alerts: the diagnosis of a node or a server."""
         if is_server:
-            return await self._ask(id_, api.DiagnoseRequest())
+            listeners: tuple[str, ...] = ()
+            # a server that is down has an alert of its own, and must not delay the others
+            with suppress(TimeoutError):
+                listeners = await asyncio.wait_for(self._listeners_besides(id_), _LISTENERS_S)
+            return await self._ask(id_, api.DiagnoseRequest(listeners=listeners))
         body = await self._dispatcher.call(
             api.NODE_DIAGNOSE.name, encode(api.IdQuery(id=id_)), Caller(Role.LOCAL)
         )

@@ -11,10 +11,10 @@ from daemon.fleet.view import eval_input
 from daemon.model.deployment import Deployment, is_to_retry
 from daemon.model.enums import Trigger
 from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
 from daemon.model.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.server.context import ServerContext
-from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.state.apply.jobs import resubmitted

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from daemon.api import catalog as api
+from daemon.health.job_health import failures_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.job_health import failures_of
 from daemon.server.queries import blocking, find_job, namespace_of
 
 

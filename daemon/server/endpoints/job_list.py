@@ -15,15 +15,15 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from daemon.api import catalog as api
+from daemon.health.job_health import Assessment, failures_of, revert_notice
 from daemon.model.base import encode
-from daemon.model.enums import JobHealth, JobStatus
+from daemon.model.enums import JobStatus
 from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.job_health import failures_of, revert_notice
-from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, find_pool, namespace_of
 from daemon.state.job_index import JobKey
@@ -42,7 +42,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, JobHealth, msgspec.Raw]] = {}
+        self._shown: dict[JobKey, tuple[Job, JobSummary, Assessment, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -68,6 +68,7 @@ class JobListEndpoints:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
             token = ""
+            now_ns = self._context.health.refresh()
             for key, job, summary in self._found(request, call):
                 if pool and job.node_pool != pool:
                     continue
@@ -77,7 +78,7 @@ class JobListEndpoints:
                 if request.whole:
                     taken.append(self._whole(job, summary, call))
                 else:
-                    taken.append(self._stub(key, job, summary))
+                    taken.append(self._stub(key, job, summary, now_ns))
             found: dict[str, Any] = {"whole" if request.whole else "jobs": tuple(taken)}
             return api.JobListResponse(index=max(map(state.table_index, _TOPICS)), next_token=token, **found)
 
@@ -98,12 +99,12 @@ class JobListEndpoints:
                 if not parent or parent == job.parent_id:
                     yield found
 
-    def _stub(self, key: JobKey, job: Job, summary: JobSummary) -> msgspec.Raw:
+    def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
         """The kept stub, if nothing that it was made from has changed since."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
             self._shown.clear()
-        known, health = self._shown.get(key), self._context.health.of(key, job)
+        known, health = self._shown.get(key), self._context.health.at(now_ns, key, job)
         if known is not None and known[0] is job and known[1] is summary and known[2] is health:
             return known[3]
         stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
@@ -118,10 +119,10 @@ class JobListEndpoints:
         shown = (
             job if call.rights.has("read-job", job.namespace) else replace(job, task_groups=(), payload=b"")
         )
-        stub = self._new_stub(job, summary, self._context.health.of(job.key, job))
+        stub = self._new_stub(job, summary, self._context.health.of(job))
         return msgspec.Raw(encode(api.WholeJobStub(**asdict(stub), encoded_job=encode(shown))))
 
-    def _new_stub(self, job: Job, summary: JobSummary, health: JobHealth) -> api.JobStub:
+    def _new_stub(self, job: Job, summary: JobSummary, health: Assessment) -> api.JobStub:
         return api.JobStub(
             id=job.id,
             name=job.name,
@@ -143,7 +144,7 @@ class JobListEndpoints:
             periodic=job.periodic is not None,
             parameterized_job=job.parameterized_job is not None,
             children=self._children(job),
-            health=health.value,
+            health=health.health.value,
         )
 
     def _children(self, job: Job) -> api.JobChildren | None:
@@ -193,6 +194,7 @@ class JobListEndpoints:
         def read() -> api.JobResponse:
             job = find_job(state, *key)
             launches = state.launches(*job.key) if is_parent(job) else None
+            found = self._context.health.of(job)
             return api.JobResponse(
                 index=max(job.modify_index, launches.modify_index if launches is not None else 0),
                 job=job,
@@ -200,9 +202,13 @@ class JobListEndpoints:
                 launches=self._with_pending(launches),
                 next_launch_ns=next_ns(job, launches, self._context.clock.wall_ns()),
                 children=self._children(job),
-                health=self._context.health.of(key, job).value,
+                health=found.health.value,
+                phase=found.phase.value,
+                availability=api.JobAvailability(
+                    wanted=found.wanted, available=found.available, expected=found.expected
+                ),
                 failures=failures_of(state, key, self._context.clock.now_ns(), quotes=False),
-                health_description=revert_notice(state, job),
+                health_description=found.problem or revert_notice(state, job),
             )
 
         launches = ("launches",) if is_parent(call.target) else ()

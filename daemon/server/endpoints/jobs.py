@@ -22,6 +22,7 @@ from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
+from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.rollout import for_region
 from daemon.model.vault import VaultSettings
@@ -35,7 +36,6 @@ from daemon.server.disruptions.outages import update_outages
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.ingress.status import Status, route_warnings
-from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.leader import Leader
 from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority

@@ -16,10 +16,10 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import UNKNOWN_METHOD, EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.ingress import Requests
 from daemon.model.job import Job
+from daemon.model.job_kinds import is_system
 from daemon.model.usage import DAY_S, HISTORY_S, MINUTE_S, TASKS_MAX, Window, route_series
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.job_kinds import is_system
 from daemon.server.leader import Leader
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter

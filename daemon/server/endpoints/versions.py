@@ -8,10 +8,10 @@ from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.authorize import require_volumes
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import marked, require_places, require_priority
 from daemon.state.changes import JobRegistered

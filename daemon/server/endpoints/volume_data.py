@@ -17,6 +17,7 @@ from daemon.jobspec.rules.volumes import VOLUME_ID
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.model.job_kinds import is_parent
 from daemon.model.node import Node
 from daemon.model.volume import (
     BACKUP,
@@ -32,7 +33,6 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import PlainEndpoints
-from daemon.server.job_kinds import is_parent
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.routing.to_node import NodeRouter

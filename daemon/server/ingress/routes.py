@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import logging
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
@@ -33,12 +33,17 @@ from daemon.server.controller import Controller
 from daemon.server.ingress.backends import Backend, backends_of, by_route
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
+from daemon.state.observations import RouteFailure
 from plugins.loops import keep_running
 
 CLIENT_ID = f"{MESH}/"
 #: a node that is so much later than it has announced counts as silent.
 _LATE_S = 10.0
 _SETTINGS = frozenset(("ingress", "policies", "authorities", "keys"))
+#: how long a node may take to load a configuration, and how often failing routes are looked at.
+_LOAD_S, _FAILING_S = 30.0, 1.0
+#: a route with this share of errors is unavailable.
+_TOTAL_SHARE = 0.9
 
 
 class Served(NamedTuple):
@@ -52,6 +57,20 @@ class Served(NamedTuple):
     problem: str = ""
     #: where a variable's certificate is kept, so that a mistake in its renewal does not take it away.
     copy_id: str = ""
+
+
+def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
+    """Of the route's recent requests on all ingress nodes."""
+    rates = [report.error_rates[route_id] for report in reports if route_id in report.error_rates]
+    return sum(rate.errors for rate in rates) / max(1, sum(rate.requests for rate in rates))
+
+
+def route_failure(route_id: str, reports: Sequence[IngressReport]) -> RouteFailure | None:
+    """None unless the route's requests keep failing on some ingress node."""
+    if not any(route_id in each.error_rates and each.error_rates[route_id].is_failing for each in reports):
+        return None
+    share = error_share(route_id, reports)
+    return RouteFailure(f"{share:.0%} of the requests for {route_id} fail", share >= _TOTAL_SHARE)
 
 
 def _version(value: Any) -> str:
@@ -94,6 +113,8 @@ class RouteController(Controller):
         self.served: dict[str, Served] = {}
         #: by node: its report, and until when that counts.
         self._reports: dict[str, tuple[IngressReport, float]] = {}
+        #: by node: since when it has had an outdated configuration, and which.
+        self._behind: dict[str, tuple[float, str]] = {}
         self._variables: set[tuple[str, str]] = set()
         self._began_s = context.clock.mono_s()
         self.reset()
@@ -134,8 +155,21 @@ class RouteController(Controller):
         """A fault here must not end the server."""
         await keep_running("routes", super().run)
 
-    async def reconcile(self) -> None:
+    async def reconcile(self) -> float | None:
+        """Also tell the health of jobs about their failing routes."""
         self.refresh()
+        state = self._context.state
+        reports = [report for node, report in self.nodes() if report and self.is_approved(node)]
+        failing = {id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing}
+        failures: dict[tuple[str, str], RouteFailure] = {}
+        for id_ in sorted(failing & self.backends.keys()):
+            claim = self.backends[id_].claim
+            if (failure := route_failure(id_, reports)) is not None:
+                known = failures.get((claim.namespace, claim.job_id))
+                failures[claim.namespace, claim.job_id] = known if known and known.is_total else failure
+        if failures != state.observations.route_failures:
+            state.observations = state.observations._replace(route_failures=failures)
+        return _FAILING_S if failures else None
 
     def refresh(self) -> None:
         """Bring the attributes up to date. Raises: EncampError, if secrets cannot be decrypted."""
@@ -271,7 +305,18 @@ class RouteController(Controller):
         return self._server.dev or self._context.state.routes.is_approved(node)
 
     def heard(self, node_id: str, report: IngressReport, wait_s: float) -> None:
-        self._reports[node_id] = report, self._context.clock.mono_s() + wait_s + _LATE_S
+        now_s = self._context.clock.mono_s()
+        self._reports[node_id] = report, now_s + wait_s + _LATE_S
+        if report.version == self.config_version:
+            self._behind.pop(node_id, None)
+        elif node_id not in self._behind or self._behind[node_id][1] != report.version:
+            self._behind[node_id] = now_s, report.version
+        if any(rate.is_failing for rate in report.error_rates.values()):
+            self.wake()
+
+    def is_stuck(self, node_id: str) -> bool:
+        """Whether the node has kept an outdated configuration for longer than loading one takes."""
+        return node_id in self._behind and self._context.clock.mono_s() > self._behind[node_id][0] + _LOAD_S
 
     @property
     def is_new(self) -> bool:
@@ -282,5 +327,6 @@ class RouteController(Controller):
         """The nodes that are approved or ask for routes, with their current reports."""
         state, now_s = self._context.state, self._context.clock.mono_s()
         self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
+        self._behind = {id_: each for id_, each in self._behind.items() if id_ in self._reports}
         nodes = filter(None, map(state.node, sorted({*state.routes.settings.approved, *self._reports})))
         return [(each, self._reports[each.id][0] if each.id in self._reports else None) for each in nodes]

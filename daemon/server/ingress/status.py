@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
+from daemon.health.job_health import Assessment
 from daemon.model.addresses import is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobPhase
 from daemon.model.ingress import HostCertificate, IngressReport
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.route import ACME, NO_TLS, TLS_MODES
+from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim
 from daemon.server.ingress.backends import Backend, address_of
-from daemon.server.ingress.routes import RouteController
+from daemon.server.ingress.routes import RouteController, error_share, route_failure
+from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 _DAY_NS = 86400 * NS_PER_S
@@ -34,11 +37,28 @@ def route_warnings(state: State, job: Job) -> Iterator[str]:
                 yield f"job {other.job_id!r} has another tls for {first.host}; that of the route {first.id} is used"
 
 
+def _instances(backend: Backend) -> int:
+    """Those that get the route's requests."""
+    return sum(bool(backend.claim.route.canary_percent) or not each.is_canary for each in backend.upstreams)
+
+
+def _alert(claim: Claim, name: str, summary: str, *, is_critical: bool) -> Alert:
+    return Alert(
+        id=f"route/{name}",
+        summary=summary,
+        critical=is_critical,
+        namespace=claim.namespace,
+        job_id=claim.job_id,
+        details=(f"See `encamp route status {shlex.quote(claim.route.id)}`.",),
+    )
+
+
 class Status:
     """The picture at one moment. `now_ns` is the time of day."""
 
     def __init__(self, state: State, routes: RouteController, now_ns: int) -> None:
         routes.refresh()
+        self._state = state
         self._view = state.routes
         self._routes = routes
         self._now_ns = now_ns
@@ -56,6 +76,8 @@ class Status:
             problem = (
                 "" if self._routes.is_new else "its agent does not respond, or does not enable client.ingress"
             )
+        elif self._routes.is_stuck(node.id):
+            problem = report.problem or "it does not load the current routes; see the log of its agent"
         else:
             problem = report.problem
         return IngressNode(
@@ -96,21 +118,19 @@ class Status:
         claim, route = backend.claim, backend.claim.route
         nodes = [each for each in self.nodes if each.approved] or self.nodes
         working = [each for each in nodes if not each.problem]
-        instances = sum(bool(route.canary_percent) or not each.is_canary for each in backend.upstreams)
+        instances = _instances(backend)
         fatal = [] if nodes else [_NO_NODE]
         if not instances and not claim.redirect_to:
             fatal.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
         fatal += filter(None, [self._routes.problems.get(route.id)])
         problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
-        if any(
-            is_loopback(each.address) and each.node_id not in ("", node.id)
-            for each in backend.upstreams
-            for node in working
-        ):
-            problems.append("an instance has a loopback address, which the other ingress nodes cannot reach")
         problems += self._unreachable(backend)
+        reports = [report for _, report in self._reports]
+        failure = route_failure(route.id, reports) if instances else None
+        if failure is not None:
+            problems.append(f"{failure.text}; see `encamp job logs -stderr {shlex.quote(claim.job_id)}`")
         is_pending, certificate = not all(each.current for each in working), None
-        is_down = bool(fatal) or not working
+        is_down = bool(fatal) or not working or (failure is not None and failure.is_total)
         if route.tls != NO_TLS:
             certificate = self._certificate(route.host)
             problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
@@ -142,6 +162,7 @@ class Status:
             requests_per_second=round(
                 sum((each.rates or {}).get(route.id, 0) for _, each in self._reports), 1
             ),
+            error_percent=round(100 * error_share(route.id, reports), 1),
             problems=tuple(problems),
             errors=tuple(
                 f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
@@ -156,6 +177,9 @@ class Status:
 
     def _unreachable(self, backend: Backend) -> list[str]:
         id_ = backend.claim.route.id
+        local = {each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)}
+        if local and any(local != {node.id} for node in self.nodes if not node.problem):
+            return ["an instance has a loopback address, which the other ingress nodes cannot reach"]
         names = [
             name
             for name, each in self._reports
@@ -164,38 +188,60 @@ class Status:
         text = f"{', '.join(names)} cannot connect to its healthy instances; open the dynamic ports in the firewall"
         return [text] if names and backend.upstreams else []
 
-    def alerts(self) -> Iterator[Alert]:
-        """A job without healthy instances and a lost node have alerts of their own."""
+    def alerts(self, healths: Mapping[JobKey, Assessment]) -> Iterator[Alert]:
+        """A lost node has an alert of its own."""
         backends = self._routes.backends
-        if backends and not self._routes.is_new and not any(each.approved for each in self.nodes):
+        approved = [node for node in self.nodes if node.approved]
+        if backends and not self._routes.is_new and not approved:
             yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
-        for id_ in sorted(backends.keys() & {id_ for _, each in self._reports for id_ in each.failing}):
-            for text in self._unreachable(backends[id_]):
+        for node in approved if backends else ():
+            if node.problem and not node.problem.startswith("it is "):
                 yield Alert(
-                    id=f"route/{id_}/unreachable",
-                    summary=f"route {id_}: {text}",
-                    namespace=backends[id_].claim.namespace,
+                    id=f"node/{node.name}/ingress",
+                    summary=f"ingress node {node.name}: {node.problem}",
+                    critical=True,
+                    node_id=node.id,
+                    details=("See `encamp ingress status`.",),
                 )
-        for node in self.nodes if backends else ():
-            if node.approved and node.problem and not node.problem.startswith("it is "):
-                summary = f"ingress node {node.name}: {node.problem}"
-                yield Alert(id=f"node/{node.name}/ingress", summary=summary, critical=True, node_id=node.id)
-        for id_, problem in self._routes.problems.items():
-            claim = backends[id_].claim
-            yield Alert(
-                id=f"route/{id_}/basic-auth",
-                summary=f"route {id_}: {problem}",
-                critical=True,
-                namespace=claim.namespace,
-            )
-        owners = {each.claim.route.host: each.claim.namespace for each in backends.values()}
+        is_unserved = bool(approved) and all(node.problem for node in approved)
+        for backend in backends.values():
+            health = healths.get((backend.claim.namespace, backend.claim.job_id))
+            yield from self._alerts_of(backend, health, is_unserved=is_unserved)
+        claims = {each.claim.route.host: each.claim for each in backends.values()}
         for host, served in self._routes.served.items():
             if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
                 expired = " has expired" if 0 < served.expires_ns < self._now_ns else ""
-                yield Alert(
-                    id=f"route/{host}/certificate",
-                    summary=f"the certificate of {host}{expired}: {problem}",
-                    critical=served.source != served.wanted or served.expires_ns < self._now_ns + 3 * _DAY_NS,
-                    namespace=owners[host],
-                    details=(f"See `encamp route status {host}`.",),
+                is_critical = served.source != served.wanted or served.expires_ns < self._now_ns + 3 * _DAY_NS
+                summary = f"the certificate of {host}{expired}: {problem}"
+                yield _alert(claims[host], f"{host}/certificate", summary, is_critical=is_critical)
+
+    def _alerts_of(
+        self, backend: Backend, health: Assessment | None, *, is_unserved: bool
+    ) -> Iterator[Alert]:
+        claim, id_ = backend.claim, backend.claim.route.id
+        if problem := self._routes.problems.get(id_):
+            yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
+        for text in self._unreachable(backend):
+            yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
+        if is_unserved:
+            yield _alert(
+                claim, f"{id_}/unavailable", f"route {id_} has no working ingress node", is_critical=True
+            )
+        elif claim.redirect_to:
+            return
+        elif not _instances(backend):
+            if health is not None and self._is_wanted(claim, health):
+                yield _alert(
+                    claim, f"{id_}/unavailable", f"route {id_} has no healthy instance", is_critical=True
                 )
+        elif failure := route_failure(id_, [report for _, report in self._reports]):
+            yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
+
+    def _is_wanted(self, claim: Claim, health: Assessment) -> bool:
+        """Whether the route should have an instance now. One that a deployment adds has none until it is through."""
+        job = self._state.job(claim.namespace, claim.job_id)
+        if job is None or job.running_group(claim.group) is None:
+            return False
+        return health.is_down or (
+            health.available > 0 and not health.expected and health.phase is JobPhase.STEADY
+        )

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
 from typing import Any
 
 from daemon.model import selector
-from daemon.model.acl import MANAGEMENT, TEXT_MAX, Link, Token, check_name, check_text
+from daemon.model.acl import MANAGEMENT, TEXT_MAX, Link, Token, TokenStub, check_name, check_text
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.login import AuthConfig, AuthMethod, BindingRule
 from daemon.state.acl import AclTables
@@ -66,6 +68,15 @@ def token_for(method: AuthMethod, rules: Iterable[BindingRule], identity: Identi
         roles=tuple(Link(id=each.id) for each in roles),
         global_=method.is_global,
     )
+
+
+def may_have_issued(method: AuthMethod, token: TokenStub) -> bool:
+    """Whether the token has the lifetime and the name that a login gives. Tokens do not record their origin."""
+    if abs(token.expiration_time_ns - token.create_time_ns - method.max_token_ttl_ns) > NS_PER_S:
+        return False
+    values = _values(method, {"value": {}, "list": {}})
+    pattern = _PLACEHOLDER.sub(lambda found: values.get(found[1].strip()) or "*", method.token_name_format)
+    return fnmatchcase(token.name, pattern.replace("[", "[[]"))
 
 
 def _applies(rule: BindingRule, identity: Identity) -> bool:

@@ -9,10 +9,10 @@ from contextlib import suppress
 from daemon.api.rollouts import ROLLOUT_PHASES, RolloutPhasesRequest
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError
+from daemon.model.job_kinds import is_parent
 from daemon.model.rollout import Phase, Rollout
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.server.job_kinds import is_parent
 from daemon.server.launches.periodic import next_ns
 from daemon.server.multiregion.rules import ABSENT, SILENT, Step, next_step, own_step
 from daemon.server.routing.to_region import RegionRouter

@@ -14,10 +14,10 @@ from typing import Any, TypeVar
 
 from daemon.api.rights import Rights
 from daemon.api.views import Overview
+from daemon.health.index import HealthIndex
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
-from daemon.server.job_health import counts_of, health_of
 from daemon.server.views.tables import TABLES, Row, node_status
 from daemon.state.state import State
 
@@ -35,7 +35,8 @@ _NUMBERS = attrgetter("running", "starting", *_STATUSES[2:])
 class Counts:
     """The counts of what callers with these rights may read."""
 
-    def __init__(self, state: State, rights: Rights) -> None:
+    def __init__(self, state: State, health: HealthIndex, rights: Rights) -> None:
+        self._health = health
         self._state = state
         self._rights = rights
         self._known: dict[str, tuple[object, dict[str, int]]] = {}
@@ -45,7 +46,7 @@ class Counts:
         state = self._state
 
         def health(job: Job) -> str:
-            return health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns)).value
+            return self._health.of(job).health.value
 
         if jobs is not None:
             healths = dict(Counter(row[_HEALTH] for row in jobs))

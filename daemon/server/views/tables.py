@@ -18,9 +18,11 @@ import numpy as np
 
 from daemon.api.views import ViewSpec
 from daemon.fleet.fleet import Fleet
+from daemon.health.index import HealthIndex
+from daemon.health.job_health import Assessment, totals_of
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, JobHealth, JobType
+from daemon.model.enums import ClientStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -28,7 +30,6 @@ from daemon.model.patterns import compile_re2
 from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
-from daemon.server.job_health import FINE, counts_of, health_of
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -44,41 +45,45 @@ Shown = Callable[[str], bool]
 Rows = Generator[Row | None, None, int]
 
 
+class Indexes(NamedTuple):
+    """What the server has derived from its state."""
+
+    fleet: Callable[[], Fleet]
+    health: HealthIndex
+
+
 class Table(NamedTuple):
     """One table."""
 
     columns: tuple[str, ...]
     #: what a watcher needs for a row.
     capability: str
-    read: Callable[[State, ViewSpec, Shown, Callable[[], Fleet], int], Rows]
+    read: Callable[[State, ViewSpec, Shown, Indexes, int], Rows]
 
 
 # ---- jobs ----
 
 
-def _jobs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _jobs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     found = [each for each in state.jobs_from(("", ""), children=True) if is_shown(each[0][0])]
-    for _, job, summary in found:
-        yield _job(job, summary, state, now_ns)
+    for _, job, _ in found:
+        yield _job(job, indexes.health.of(job), state)
     return len(found)
 
 
-def _job(job: Job, summary: JobSummary, state: State, now_ns: int) -> Row:
-    counts = counts_of(state, job, summary, now_ns)
-    health = health_of(state, job, counts)
-    working = counts.running - counts.restarting
+def _job(job: Job, found: Assessment, state: State) -> Row:
+    counts = totals_of(state, job)
     # the overview lists jobs by this number, so it is positive exactly for those that need attention
-    is_fine = health in FINE or (
-        health == JobHealth.PENDING and job.type in (JobType.BATCH, JobType.SYSBATCH)
-    )
-    missing = 0 if is_fine else max(counts.wanted - working, int(health != JobHealth.DEPLOYING))
+    missing = found.expected
+    if found.severity.is_problem:
+        missing = max(1, found.wanted - found.available)
     return (
         job.id,
         job.namespace,
         job.type.value,
-        health.value,
-        working,
-        counts.wanted,
+        found.health.value,
+        found.available,
+        found.wanted,
         missing,
         counts.queued,
         counts.failed,
@@ -90,7 +95,7 @@ def _job(job: Job, summary: JobSummary, state: State, now_ns: int) -> Row:
 # ---- allocations ----
 
 
-def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _allocs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     if spec.node:
         shown = (alloc for alloc in state.allocs_by_node(spec.node) if is_shown(alloc.namespace))
         on_node = sorted(shown, key=lambda alloc: -alloc.create_index)
@@ -169,9 +174,9 @@ def alloc_row(alloc: Allocation, state: State, now_ns: int) -> Row:
 # ---- nodes ----
 
 
-def _nodes(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _nodes(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     found = sorted(state.nodes(), key=lambda node: (node.name, node.id))
-    columns = fleet()
+    columns = indexes.fleet()
     used = columns.wanted + columns.stopping
     capacity = np.maximum(columns.capacity, 1)
     percent = np.minimum(100 * used // capacity, 100)
@@ -223,7 +228,7 @@ def node_status(node: Node) -> str:
 # ---- evaluations and deployments ----
 
 
-def _evals(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _evals(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     if spec.job:
         found = [
             each
@@ -256,9 +261,7 @@ def _eval(found: Evaluation, state: State) -> Row:
     )
 
 
-def _deployments(
-    state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int
-) -> Rows:
+def _deployments(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     found = [
         each for each in state.deployments() if is_shown(each.namespace) and spec.job in ("", each.job_id)
     ]
@@ -290,7 +293,7 @@ def _deployment(found: Deployment, state: State) -> Row:
 _WORST_FIRST = (Health.FAILING, Health.PENDING, Health.WARNING, Health.PASSING)
 
 
-def _services(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _services(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     found = [key for key in state.services.names() if is_shown(key[0])]
     for namespace, name in found:
         instances = state.services.named(namespace, name)

@@ -36,7 +36,7 @@ from daemon.server.leader import Leader
 from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.recent import RecentEvents
-from daemon.server.views.tables import TABLES, Row, matcher
+from daemon.server.views.tables import TABLES, Indexes, Row, matcher
 from daemon.state.changes import Changes
 
 R = TypeVar("R")
@@ -220,7 +220,7 @@ class Views:
         if rights not in self._counts:
             if len(self._counts) > 4 * self._watchers:
                 self._counts.clear()
-            self._counts[rights] = Counts(self._context.state, rights)
+            self._counts[rights] = Counts(self._context.state, self._context.health, rights)
         return self._counts[rights]
 
     async def _drive(
@@ -286,7 +286,8 @@ class Views:
                     rows.append(row)
 
         now_ns = self._context.clock.now_ns()
-        total = await self._drive(table.read(self._context.state, spec, is_shown, self._fleet, now_ns), take)
+        indexes = Indexes(self._fleet, self._context.health)
+        total = await self._drive(table.read(self._context.state, spec, is_shown, indexes, now_ns), take)
         if spec.sort in table.columns:
             at = table.columns.index(spec.sort)
             with self._charged():

@@ -18,6 +18,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
+from daemon.model.job_kinds import is_system
 from daemon.model.node import Node
 from daemon.model.volume import (
     DELETING,
@@ -32,7 +33,6 @@ from daemon.model.volume import (
     bindings_in_force,
 )
 from daemon.scheduler.ids import Ids
-from daemon.server.job_kinds import is_system
 from daemon.server.volumes.placement import VolumesByNode, out_of_reach, too_old, why_not
 from daemon.state.state import State
 

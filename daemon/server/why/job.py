@@ -15,16 +15,26 @@ from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.api.output import without_output
 from daemon.dependencies.gates import Gates
 from daemon.dependencies.reverts import without_repeats
+from daemon.health.batch import overdue_launch
+from daemon.health.deadlines import Deadlines
+from daemon.health.job_health import Assessment, assess, failures_of, revert_notice, stuck_launch
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
+from daemon.model.enums import (
+    ClientStatus,
+    DesiredStatus,
+    EvalStatus,
+    JobHealth,
+    JobPhase,
+    JobStatus,
+    JobType,
+)
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
+from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.metrics import AllocMetric
 from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.model.wording import many
 from daemon.scheduler.explain.explain import explain_metric
-from daemon.server.job_health import counts_of, failures_of, health_of, revert_notice
-from daemon.server.job_kinds import is_parent, is_system
 from daemon.server.mesh import upstream_lines
 from daemon.server.why.reasons import (
     current_deployment,
@@ -40,6 +50,7 @@ from daemon.server.why.reasons import (
     with_deployment,
     with_held,
 )
+from daemon.server.why.unavailable import with_unavailable
 from daemon.state.state import State
 
 #: task events that say why something does not run, the most important first.
@@ -81,12 +92,12 @@ def why(
     current: Current | None = None,
 ) -> JobWhyResponse:
     """The whole answer for one job. `with_chains`: also what its groups wait for; `quotes`: what failed tasks wrote."""
-    health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
+    assessment = assess(state, job, Deadlines(now_ns))
     answer = JobWhyResponse(
         index=state.index,
         id=job.id,
         status=job.status.value,
-        health=health.value,
+        health=assessment.health.value,
         failures=failures_of(state, job.key, now_ns, quotes=False),
     )
     if is_parent(job) and not job.stop:
@@ -103,9 +114,10 @@ def why(
     groups = []
     for group in without_repeats(state, job).task_groups:
         found = with_deployment(state, job, _group(state, job, group, evals, allocs, due), allocs, now_ns)
-        found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
+        found = with_held(state, job, _with_nodes(state, job, found, allocs, now_ns), allocs)
         if not job.stop:
-            found = _with_last_failure(job, with_checks(state, found, allocs), allocs)
+            found = with_unavailable(state, job, with_checks(state, found, allocs), assessment, now_ns)
+            found = _with_last_failure(job, found, allocs)
             if group.connects and group.count and job.status != JobStatus.DEAD:
                 found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))
         groups.append(found)
@@ -125,13 +137,14 @@ def why(
         return replace(
             answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
         )
-    headline = (
-        _of_rollout(state, job) or revert_notice(state, job) or queued or _unevaluated(state, job, evals)
-    )
+    headline = _of_rollout(state, job) or revert_notice(state, job)
+    if headline and assessment.problem:
+        headline = f"{assessment.problem}; {headline}"
+    headline = headline or queued or _unevaluated(state, job, evals)
     return replace(
         answer,
-        ok=not job.stop and not queued and all(not group.lines for group in groups),
-        headline=headline or _headline(job, groups, health, behind=is_behind(job, allocs)),
+        ok=not (job.stop or queued or assessment.problem) and all(not group.lines for group in groups),
+        headline=headline or _headline(job, groups, assessment, behind=is_behind(job, allocs)),
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
     )
@@ -156,19 +169,19 @@ def _of_parent(
             (f" ({each.desired_description})" for each in allocs if each.desired_description), ""
         )
         headline = f"the last launch, {run.job_id}, failed{cause}. {headline[0].upper()}{headline[1:]}"
-    for each in row.runs if row is not None else ():
-        launch = None if each.outcome else state.job(job.namespace, each.job_id)
-        if launch is not None and launch.status == JobStatus.PENDING:
-            waiting = why(state, launch, now_ns, with_chains=False, quotes=False, current=current)
-            if waiting.health == JobHealth.BLOCKED:
-                answer, headline = (
-                    replace(answer, groups=waiting.groups),
-                    f"launch {launch.id} cannot be placed.",
-                )
-                break
+    if (launch := stuck_launch(state, job, Deadlines(now_ns))) is not None:
+        waiting = why(state, launch, now_ns, with_chains=False, quotes=False, current=current)
+        answer = replace(answer, groups=waiting.groups)
+        problem = "cannot be placed" if waiting.health == JobHealth.BLOCKED else "is not running"
+        headline = f"launch {launch.id} {problem}."
+    elif (launch := overdue_launch(state, job, Deadlines(now_ns))) is not None:
+        headline = (
+            f"launch {launch.id} has been running for longer than its period. `encamp job stop "
+            f"{shlex.quote(launch.id)}` ends it, and max_run_duration sets a limit. {headline[0].upper()}{headline[1:]}"
+        )
     return replace(
         answer,
-        ok=run is None and not answer.groups,
+        ok=run is None and launch is None,
         headline=headline,
         next_launch_ns=row.next_ns if row is not None else 0,
     )
@@ -203,7 +216,7 @@ def _overlap_lines(live: list[Allocation]) -> list[str]:
     ]
 
 
-def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bool) -> str:
+def _headline(job: Job, groups: list[GroupWhy], found: Assessment, *, behind: bool) -> str:
     bad = [group for group in groups if group.lines]
     if not bad:
         running = sum(group.running for group in groups)
@@ -214,19 +227,23 @@ def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bo
                 "not be rescheduled automatically."
             )
             return cut if undone else "the job has completed."
-        if health == JobHealth.DEPLOYING:
+        if found.problem:
+            return f"{found.health}: {found.problem}."
+        if found.phase is JobPhase.DEPLOYING:
             return (
                 f"{many(running, 'allocation')} running; the deployment of version {job.version} has "
                 "not finished yet."
             )
-        if health == JobHealth.RESTARTING:
-            return f"{many(running, 'allocation')} running, but a task was restarted a moment ago."
+        if found.is_undecided:
+            return f"{found.available} of {many(found.wanted, 'instance')} available so far."
         return f"healthy: {many(running, 'allocation')} running."
     where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
     if all(group.waits_for for group in bad):
         return f"{where} {'is' if len(bad) == 1 else 'are'} waiting for dependencies."
     if missing := sum(group.missing for group in bad):
         return f"{many(missing, 'allocation')} missing in {where}."
+    if found.available + found.expected < found.wanted and found.problem:
+        return f"{found.health}: {found.problem}."
     if any(group.metric for group in bad):
         failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
         return f"all allocations are running, but {where} {failure}."
@@ -285,14 +302,14 @@ def _group(
     )
 
 
-def _with_nodes(state: State, job: Job, found: GroupWhy, allocs: list[Allocation]) -> GroupWhy:
+def _with_nodes(state: State, job: Job, found: GroupWhy, allocs: list[Allocation], now_ns: int) -> GroupWhy:
     """Add what is known about the nodes, if the group has trouble."""
     if not found.lines:
         return found
     mine = [alloc for alloc in allocs if alloc.task_group == found.group]
     drivers = driver_lines(state, job, found.group, found.metric)
     disks = disk_lines(state, job, found.metric)
-    quarantines = quarantine_lines(state, job, found.metric, mine)
+    quarantines = quarantine_lines(state, job, found.metric, mine, now_ns)
     return replace(found, lines=(*found.lines, *drivers, *disks, *quarantines))
 
 
@@ -333,7 +350,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
     lines: list[str] = []
     latest: dict[str, Allocation] = {}
     for alloc in sorted(mine, key=lambda a: (a.create_index, a.id)):
-        latest[alloc.name] = alloc
+        latest[alloc.node_id if is_system(job) else alloc.name] = alloc
     for alloc in latest.values():
         if alloc.desired_status == DesiredStatus.EVICT and not alloc.next_allocation:
             lines.append(f"{alloc.name} ({alloc.id[:8]}) was {alloc.desired_description}")

@@ -17,6 +17,7 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
+from daemon.model.job_kinds import is_system
 from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
 from daemon.model.scopes import ALL
@@ -25,7 +26,6 @@ from daemon.model.wording import many
 from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
-from daemon.server.job_kinds import is_system
 from daemon.server.mass_loss.rules import losses, release_times
 from daemon.state.state import State
 from plugins.durations import format_duration
@@ -168,10 +168,12 @@ def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocati
 
 
 _NAMED = 3
+#: failures of other jobs that are older say little about the present one.
+_SUSPICION_NS = 300 * NS_PER_S
 
 
 def quarantine_lines(
-    state: State, job: Job, metric: AllocMetric | None, allocs: Iterable[Allocation]
+    state: State, job: Job, metric: AllocMetric | None, allocs: Iterable[Allocation], now_ns: int
 ) -> list[str]:
     """Lines for a group with trouble: nodes in quarantine, and suspicious nodes on which the job failed."""
     lines: list[str] = []
@@ -183,6 +185,7 @@ def quarantine_lines(
         node
         for node in map(state.node, failed)
         if node is not None and node.quarantine is not None and node.quarantine.held_back
+        if now_ns - node.quarantine.since_ns < _SUSPICION_NS
     ]
     return [*lines, *(_suspicious(state, node) for node in suspicious[:_NAMED])]
 

@@ -36,6 +36,7 @@ _RESTARTING = EventType.RESTARTING.encode()
 #: the beginning of both "Restarting" and "Restart Signaled".
 _RESTART = b"Restart"
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
+_CHECK_FAILING = EventType.CHECK_FAILING.encode()
 _CHILD_OOM = CHILD_OOM.encode()
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
@@ -71,11 +72,11 @@ def pack_states(states: dict[str, TaskState]) -> bytes:
     return _DEFLATED + deflater.compress(data) + deflater.flush()
 
 
-def _as_array(state: TaskState) -> tuple[Any, ...]:
+def _as_array(state: TaskState) -> list[Any]:
     """The same array as from the state's packed struct, in a quarter of the time of a conversion."""
-    fields = astuple(state)
-    events = tuple(map(astuple, state.events))
-    return (*fields[:_EVENTS_AT], events, *fields[_EVENTS_AT + 1 :])
+    fields = list(astuple(state))
+    fields[_EVENTS_AT] = tuple(map(astuple, state.events))
+    return fields
 
 
 def unpack_states(data: bytes) -> dict[str, TaskState]:
@@ -91,9 +92,9 @@ def mentions_restart(data: bytes) -> bool:
 
 
 def mentions_failure(data: bytes) -> bool:
-    """False when no restart policy and no limit has acted on any task."""
+    """False when no restart policy and no limit has acted on any task, and no check has failed."""
     text = _inflated(data) if len(data) > _RESTART_BYTES_MIN else b""
-    return _RESTARTING in text or _MAX_RUN in text or _CHILD_OOM in text
+    return _RESTARTING in text or _MAX_RUN in text or _CHILD_OOM in text or _CHECK_FAILING in text
 
 
 def _inflated(data: bytes) -> bytes:

@@ -1,15 +1,30 @@
-"""Apply: notifiers, their queues, and silences. Pure."""
+"""Apply: notifiers, their queues, silences, and the facts that only alerts need. Pure."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.alert import EVENT_NS, NOTIFIERS_MAX, QUEUE_MAX, REJECTED, SILENCES_MAX, StoredNotifier
+from daemon.model.alert import (
+    EVENT_NS,
+    LOST_NODES_MAX,
+    NOTIFIERS_MAX,
+    OUTAGE_NS,
+    OUTAGES_SINCE,
+    QUEUE_MAX,
+    REJECTED,
+    SILENCES_MAX,
+    LostNode,
+    StoredNotifier,
+    Uptime,
+)
 from daemon.model.errors import Conflict
+from daemon.model.node import Node
 from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.alerts import (
     AlertsReport,
+    LeaderAlive,
+    LostNodesDismiss,
     NotifierAttempt,
     NotifierDelete,
     NotifierPut,
@@ -34,6 +49,8 @@ def apply_delete(draft: Draft, command: NotifierDelete) -> None:
     """Also forget what it has reported."""
     reported = draft.tables.reported
     draft.remove(draft.tables.notifiers, command.name)
+    if not draft.tables.notifiers:
+        draft.remove(draft.tables.uptime, "")
     for id_ in sorted(each.alert.id for each in reported.values() if each.notifier == command.name):
         draft.remove(reported, (command.name, id_))
 
@@ -62,6 +79,7 @@ def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
     if not command.message_id:
         row = replace(row, heartbeat_error=command.error)
     elif command.error.startswith(REJECTED):
+        _mark_rejected(draft, row, command.message_id)
         row = replace(row, queue=queue, error=command.error, dropped=row.dropped + 1)
     elif command.error:
         row = replace(row, error=command.error)
@@ -70,14 +88,68 @@ def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
     draft.put(draft.tables.notifiers, row)
 
 
+def _mark_rejected(draft: Draft, notifier: StoredNotifier, message_id: str) -> None:
+    """The conditions of a rejected message are sent again if they last."""
+    if draft.tables.feature_level < OUTAGES_SINCE:
+        return
+    for alert in (
+        alert for message in notifier.queue if message.id == message_id for alert in message.alerts
+    ):
+        said = draft.tables.reported.get((notifier.name, alert.id))
+        if said is not None and said.alert.status == alert.status == "firing":
+            draft.put(draft.tables.reported, replace(said, is_rejected=True))
+
+
 @applies(SilencePut)
 def apply_silence(draft: Draft, command: SilencePut) -> None:
     """Also remove the silences that can mute nothing any more and, to make room, others that have ended."""
     rows = draft.tables.silences
-    for each in sorted(rows.values(), key=lambda each: (each.until_ns, each.pattern)):
+    for each in sorted(rows.values(), key=lambda each: (each.until_ns, each.key)):
         if each.until_ns < draft.day_ns - (EVENT_NS if len(rows) < SILENCES_MAX else 0):
-            draft.remove(rows, each.pattern)
-    if command.silence.pattern not in rows and len(rows) >= SILENCES_MAX:
+            draft.remove(rows, each.key)
+    if command.silence.key not in rows and len(rows) >= SILENCES_MAX:
         draft.changes.result = Conflict(f"there are already {SILENCES_MAX} silences; end one first")
     else:
         draft.put(rows, command.silence)
+
+
+@applies(LeaderAlive)
+def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
+    """Note a long gap since the last such entry."""
+    if not draft.tables.notifiers:
+        return
+    row = draft.tables.uptime.get("") or Uptime(alive_ns=draft.time_ns, alive_day_ns=command.day_ns)
+    gap_ns = draft.time_ns - row.alive_ns
+    if command.is_first:
+        gap_ns = max(gap_ns, command.day_ns - row.alive_day_ns)
+    if gap_ns > OUTAGE_NS:
+        row = replace(row, outage_ns=gap_ns, outage_end_ns=command.day_ns)
+    draft.put(draft.tables.uptime, replace(row, alive_ns=draft.time_ns, alive_day_ns=command.day_ns))
+
+
+@applies(LostNodesDismiss)
+def apply_dismiss(draft: Draft, command: LostNodesDismiss) -> None:
+    """A node that returns loses its mark, so that its next loss is reported."""
+    for node_id in command.node_ids:
+        node = draft.tables.nodes.get(node_id)
+        if node is None:
+            draft.remove(draft.tables.lost_nodes, node_id)
+        elif node.lost:
+            draft.put(draft.tables.lost_nodes, replace(_as_lost(draft, node), is_dismissed=True))
+
+
+def remember_lost(draft: Draft, node: Node) -> None:
+    """Keep the alert of a node that is being garbage-collected."""
+    rows = draft.tables.lost_nodes
+    was_dismissed = draft.remove(rows, node.id)
+    if was_dismissed or node.is_retired or draft.tables.feature_level < OUTAGES_SINCE:
+        return
+    if len(rows) >= LOST_NODES_MAX:
+        draft.remove(rows, min(rows.values(), key=lambda row: (row.since_ns, row.id)).id)
+    draft.put(rows, _as_lost(draft, node))
+
+
+def _as_lost(draft: Draft, node: Node) -> LostNode:
+    return LostNode(
+        id=node.id, name=node.name, since_ns=draft.tables.calendar.day_ns(node.status_updated_at_ns)
+    )

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
 from daemon.model.job import Job
+from daemon.state.apply.alerts import remember_lost
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import purge_job
 from daemon.state.commands import Collect
@@ -99,6 +100,7 @@ def _collect_node(draft: Draft, node_id: str) -> None:
     if any(not alloc.terminal for alloc in draft.tables.allocs.by_node(node_id)):
         draft.drop(node_id, "the node holds allocations that are not over")
         return
+    remember_lost(draft, node)
     draft.remove_node(node)
     key = draft.tables.keys.of_node(node_id)
     # a node that comes back after all enrols again, but only if it has a join key

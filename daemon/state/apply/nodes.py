@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.node import AgentRestart, Node, NodeEvent, NodeQuarantine
+from daemon.model.node import MARKED_AS, AgentRestart, Node, NodeEvent, NodeQuarantine
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.draft import Draft, applies
@@ -58,6 +58,7 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
             modify_index=draft.index,
         )
         draft.put_node(node)
+        draft.remove(draft.tables.lost_nodes, node.id)
     else:
         node = replace(
             node,
@@ -126,6 +127,7 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
 
 def _returned(draft: Draft, node: Node) -> Node:
     """The node is present. If it was absent, its lost allocations continue where they can."""
+    draft.remove(draft.tables.lost_nodes, node.id)
     if not node.absent_since_ns:
         return node
     revive(draft, node)
@@ -183,6 +185,7 @@ def apply_node_purge(draft: Draft, command: NodePurge) -> None:
     # the change of status takes its services away from their readers
     draft.put_node(replace(stored, status=NodeStatus.DOWN))
     draft.remove_node(stored)
+    draft.remove(draft.tables.lost_nodes, stored.id)
     key = draft.tables.keys.of_node(stored.id)
     if key is not None and stored.lost:
         # a node that still runs needs its key to register again; a lost one enrols again
@@ -206,7 +209,7 @@ def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
         return
     if stored.scheduling_eligibility != command.eligibility:
         event = NodeEvent(
-            message=f"Node marked as {command.eligibility} for scheduling",
+            message=f"{MARKED_AS} {command.eligibility} for scheduling",
             subsystem="Cluster",
             timestamp_ns=draft.time_ns,
         )

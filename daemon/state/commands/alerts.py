@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from daemon.model.acl import Sealed
-from daemon.model.alert import ALERTS_SINCE, Message, Notifier, Reported, Silence
+from daemon.model.alert import ALERTS_SINCE, OUTAGES_SINCE, Message, Notifier, Reported, Silence
 from daemon.state.commands.base import Command
 
 
@@ -54,3 +54,21 @@ class SilencePut(Command, frozen=True, kw_only=True):
     since: ClassVar[int] = ALERTS_SINCE
 
     silence: Silence
+
+
+class LostNodesDismiss(Command, frozen=True, kw_only=True):
+    """End the alerts of lost nodes."""
+
+    since: ClassVar[int] = OUTAGES_SINCE
+
+    node_ids: tuple[str, ...]
+
+
+class LeaderAlive(Command, frozen=True, kw_only=True):
+    """Shows that there is a leader with a quorum, so that a time without one can be reported afterwards."""
+
+    since: ClassVar[int] = OUTAGES_SINCE
+
+    #: the time of day. It counts only for the first entry of a leader: cluster time stands still without servers.
+    day_ns: int = 0
+    is_first: bool = False

@@ -149,7 +149,7 @@ def _keep_ingress(old: Tables, new: Tables) -> None:
 
 def _keep_what_was_sent(old: Tables, new: Tables) -> None:
     """The receivers of notifications do not go back in time."""
-    new.carry_over(old, "silences")
+    new.carry_over(old, "silences", "uptime")
     for row in list(new.reported.values()):
         new.reported.pop(new.reported.key_of(row))
     for row in old.reported.values():

@@ -1,12 +1,13 @@
 """The failure history, from the events of a node to what callers read after garbage collection."""
 
-from types import SimpleNamespace
-
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
+from daemon.health.deadlines import Deadlines
+from daemon.health.index import HealthIndex
+from daemon.health.job_health import assess, failures_of
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import PermissionDenied
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS
@@ -14,7 +15,6 @@ from daemon.model.job import ReschedulePolicy
 from daemon.model.tasks import CHILD_OOM, TaskState
 from daemon.node.runner import task_events as e
 from daemon.server.gc.rules import Ages, collectable
-from daemon.server.job_health import HealthIndex, counts_of, failures_of, health_of
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State
@@ -136,13 +136,11 @@ async def test_who_reads_what_and_for_how_long():
 @pytest.mark.parametrize("seed", bank(sample([0], range(1, 3)), range(3, 200)))
 def test_the_stored_health_is_always_the_computed_one(seed):
     state = State()
-    commands, index = Commands(seed, state), HealthIndex(state, SimpleNamespace(now_ns=lambda: state.time_ns))
+    commands, index = Commands(seed, state), HealthIndex(state, lambda: state.time_ns)
     for _ in range(400):
         index.observe(state.apply(state.index + 1, commands.draw()))
         for job in state.jobs():
-            assert index.of(job.key, job) == health_of(
-                state, job, counts_of(state, job, state.summary(*job.key), state.time_ns)
-            )
+            assert index.of(job) == assess(state, job, Deadlines(state.time_ns))
 
 
 @pytest.mark.parametrize("shifts", [(0, 0, 0), (3, 1, 7), (0, 500, -20)])

@@ -7,6 +7,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from daemon.agent.metrics.gather import of_server
 from daemon.api import catalog as api
 from daemon.api.access import MANAGER
 from daemon.api.views import ViewSpec
@@ -14,13 +15,14 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
 from daemon.model.job import JobSource
+from daemon.model.node import DriverInfo
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateStrategy
-from daemon.model.resources import Resources
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.resources import Network, Port, Resources
+from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.node.runner import task_events
 from daemon.server.views.overview import Counts
-from daemon.server.views.tables import TABLES
+from daemon.server.views.tables import TABLES, Indexes
 from daemon.state.allocs.task_packing import mentions_restart, pack_states
 from daemon.state.commands import AllocClientUpdate, ClientUpdate
 from daemon.state.state import State
@@ -41,11 +43,17 @@ def result_of(steps):
 async def health(kit):
     state, now_ns = kit.server.context.state, kit.server.context.clock.now_ns()
     [stub] = (await kit.call(api.JOB_LIST, api.JobListRequest())).jobs
-    [row] = TABLES["jobs"].read(state, ViewSpec(), bool, None, now_ns)
-    assert result_of(Counts(state, MANAGER).read(now_ns)).jobs == {stub.health: 1}
+    [row] = TABLES["jobs"].read(state, ViewSpec(), bool, Indexes(None, kit.server.context.health), now_ns)
+    assert result_of(Counts(state, kit.server.context.health, MANAGER).read(now_ns)).jobs == {stub.health: 1}
     assert row[TABLES["jobs"].columns.index("status")] == stub.health
     assert (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).health == stub.health
     assert (await kit.why("web")).health == stub.health
+    figures = await of_server(kit.server, jobs_max=10)
+    assert [each.labels["health"] for each in figures if each.name == "encamp_job_health"] == [stub.health]
+    has_alert = any(
+        each.value for each in figures if each.name == "encamp_alerts" and each.labels["kind"] == "job"
+    )
+    assert has_alert == (stub.health in ("failed", "blocked", "unhealthy", "degraded", "restarting"))
     return stub.health
 
 
@@ -105,6 +113,29 @@ async def test_a_group_that_does_not_fit_degrades_its_job_until_it_is_removed(ki
     assert await health(kit) == "healthy"
 
 
+async def test_the_counters_of_a_large_job_do_not_hide_a_dead_engine(kit):
+    node = await kit.node()
+    job = make_job(count=101, task={"resources": Resources(cpu=1, memory_mb=10)})
+    await kit.run_and_settle(job)
+    assert await health(kit) == "pending"
+    await deployed(kit, node, job)
+    for is_healthy, expected in (True, "healthy"), (False, "unhealthy"), (True, "healthy"):
+        drivers = dict.fromkeys(node.drivers, DriverInfo(detected=True, healthy=is_healthy))
+        await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(node, drivers=drivers)))
+        assert await health(kit) == expected
+
+
+@pytest.mark.parametrize("type_", [JobType.BATCH, JobType.SYSBATCH])
+async def test_an_earlier_success_does_not_make_up_for_a_failure(kit, type_):
+    node = await kit.node()
+    group = {"reschedule_policy": NEVER} if type_ is JobType.BATCH else {}
+    for status in ClientStatus.COMPLETE, ClientStatus.FAILED, ClientStatus.COMPLETE:
+        await kit.run_and_settle(make_job(type=type_, group=group, task={"env": {"V": status.value}}))
+        await kit.report(node, *kit.live("web"), status)
+        await kit.until("its end", lambda: kit.server.context.state.job("default", "web").status == "dead")
+        assert await health(kit) == status
+
+
 def restarting(now_ns):
     events = (
         task_events.received(now_ns),
@@ -153,8 +184,13 @@ async def test_a_requested_restart_is_no_crash_loop(kit, story, expected):
 
 
 async def test_failing_checks_count(kit):
-    node = await kit.node()
-    await deployed(kit, node, make_job(count=2))
+    node = await kit.node(attributes={"encamp.feature_level": "5", "kernel.name": "linux"})
+    check = Check(name="c", type="tcp", interval_ns=NS_PER_S, timeout_ns=NS_PER_S)
+    checked = {
+        "networks": (Network(dynamic_ports=(Port(label="http"),)),),
+        "services": (Service(name="web", port_label="http", checks=(check,)),),
+    }
+    await deployed(kit, node, make_job(count=2, group=checked))
 
     async def report(alloc, status):
         facts = {"namespace": "default", "job_id": "web", "alloc_id": alloc.id, "node_id": node.id}
@@ -162,6 +198,8 @@ async def test_failing_checks_count(kit):
         update = ClientUpdate(alloc_id=alloc.id, client_status=ClientStatus.RUNNING, services=services)
         await kit.server.propose(AllocClientUpdate(time_ns=1, node_id=node.id, updates=(update,)))
 
+    for alloc in kit.live("web"):
+        await report(alloc, Health.PASSING)
     for status, expected in (
         (Health.FAILING, ["degraded", "unhealthy"]),
         (Health.PASSING, ["degraded", "healthy"]),
@@ -171,7 +209,7 @@ async def test_failing_checks_count(kit):
             assert await health(kit) == word
     # a deployment that waits for its promotion must not hide an outage
     await kit.run_and_settle(
-        make_job(count=2, group={"update": UpdateStrategy(canary=1)}, task={"env": {"V": "2"}})
+        make_job(count=2, group=checked | {"update": UpdateStrategy(canary=1)}, task={"env": {"V": "2"}})
     )
     for alloc in kit.live("web"):
         await report(alloc, Health.FAILING)

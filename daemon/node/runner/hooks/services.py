@@ -13,7 +13,8 @@ from functools import partial
 from msgspec.structs import replace
 
 from daemon.model.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
-from daemon.model.service import ALLOC_MODES, ServiceInstance
+from daemon.model.service import ALLOC_MODES, Health, ServiceInstance
+from daemon.model.tasks import EventType
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
@@ -34,6 +35,11 @@ from daemon.node.services.registrations import (
 from daemon.node.services.script import Expand, FindTask, run_script
 
 _DRAIN_POLL_S = 0.25
+_CHECK_EVENTS = {
+    Health.FAILING: EventType.CHECK_FAILING,
+    Health.WARNING: EventType.CHECK_WARNING,
+    Health.PASSING: EventType.CHECK_PASSING,
+}
 
 
 class ServiceHook:
@@ -170,9 +176,18 @@ class ServiceHook:
     def _on_result(self, check_id: str, result: Result) -> None:
         """Record the result of a check, and restart tasks if `check_restart` says so."""
         failure = self.checks.record(check_id, result, self._deps.now_ns())
+        while self.checks.changes:
+            self._note_change(*self.checks.changes.pop(0))
         self._report()
         if failure is not None:
             self._post(failure)
+
+    def _note_change(self, check: ServiceCheck, status: Health, text: str) -> None:
+        """Add an event to the check's task. That of a group's check goes to its first main task."""
+        main = (name for name, task in self._core.tasks.items() if task.spec.role == Role.MAIN)
+        if name := check.task or next(main, ""):
+            event = task_events.note(_CHECK_EVENTS[status], self._deps.now_ns(), text)
+            self._post(i.ForTask(task=name, input=i.Note(event=event)))
 
     def _report(self) -> None:
         """Report the status of the checks to the core, if it has changed."""

@@ -9,16 +9,20 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.config.settings import ServerSettings
-from daemon.model.alert import REJECTED, Notifier
+from daemon.model.acl import Token
+from daemon.model.alert import REJECTED, LostNode, Notifier
+from daemon.model.backup import BackupRepository
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.policies import PeriodicConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.scopes import Namespace
 from daemon.model.tasks import STDERR, EventType, TaskEvent
+from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
+from plugins.loops import failing_loops, keep_running
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.clusterkit import Network
 from tests.support.serverkit import Kit, make_job
@@ -208,16 +212,14 @@ async def test_a_new_leader_delivers_the_queue_and_reports_the_old_one(got):
 
 
 async def test_disks_and_certificates_do_not_recover_because_an_agent_is_silent(kit, got):
-    said = [
-        api.Diagnosis(wall_ns=2, certificate_expires_ns=1, disk_free_bytes=1 << 30, disk_total_bytes=1 << 40)
-    ]
+    said = [api.Diagnosis(certificate_expires_ns=1, disk_free_bytes=1 << 30, disk_total_bytes=1 << 40)]
 
     class Agent:
         @handles(api.NODE_DIAGNOSE)
         async def diagnose(self, request, call):
             if not said:
                 raise Unavailable("busy")
-            return said[0]
+            return replace(said[0], wall_ns=time_ns())
 
     kit.server.to_node.use_local((await kit.node()).id, Agent())
     await notifier(kit)
@@ -287,10 +289,13 @@ async def test_mistakes_are_refused_without_quoting_secrets(kit):
 
 
 async def test_a_write_that_arrives_twice_takes_effect_once(kit):
+    kit.server.context.state.table("lost_nodes").put("n", LostNode(id="n", name="n", since_ns=1))
     for number, (operation, fields) in enumerate([
         (api.NOTIFIER_PUT, {"notifier": Notifier(name="ops", url=URL)}),
         (api.NOTIFIER_DELETE, {"name": "ops"}),
         (api.ALERT_SILENCE, {"pattern": "job", "duration_ns": S}),
+        (api.ALERT_SILENCE_OWN, {"pattern": "job", "duration_ns": S}),
+        (api.ALERT_DISMISS, {"node": "n"}),
     ]):  # fmt: skip
         fields["write_id"] = WriteId(writer="w", number=number + 1)
         assert (await do(kit, operation, **fields)).index == (await do(kit, operation, **fields)).index
@@ -313,3 +318,174 @@ async def test_job_why_explains_a_launch_that_fits_nowhere(kit):
     await kit.settled((await do(kit, api.PERIODIC_FORCE, job_id="nightly")).eval_id)
     found = await kit.why("nightly")
     assert not found.ok and "cannot be placed" in found.headline and found.groups[0].lines
+
+
+async def test_a_rejected_condition_is_sent_again_while_it_holds(kit, got):
+    await notifier(kit, after_ns=0)
+    got.problem = f"{REJECTED}status 400"
+    await kit.run(make_job())
+    await got.within(10)
+    got.problem = ""
+    assert await got.within(600) == [{"job/default/web": "firing"}]
+
+
+async def test_a_critical_condition_is_repeated_on_request(kit, got):
+    await notifier(kit, repeat_ns=600 * S)
+    await kit.run(make_job())
+    assert await got.within(1500) == [{"job/default/web": "firing"}] * 3
+
+
+async def test_a_failing_notifier_is_reported_by_the_others(kit, got):
+    await notifier(kit)
+    await do(kit, api.VARIABLE_PUT, path="hook", items={"url": URL})
+    await notifier(kit, name="other", url="", url_from="hook")
+    await do(kit, api.VARIABLE_DELETE, path="hook")
+    assert await got.within(140) == [{"cluster/notifier/other": "firing"}]
+    assert "does not exist" in got.messages[0]["text"]
+
+
+DATA_DISK = api.Disk(path="/data", free_bytes=1 << 40, total_bytes=1 << 41)
+
+
+@pytest.mark.parametrize(
+    ("said", "id_", "cause"),
+    [
+        (
+            {"disks": (DATA_DISK, api.Disk(path="/volumes", total_bytes=1 << 28))},
+            "disk",
+            "on the disk of /volumes",
+        ),
+        ({"disks": (replace(DATA_DISK, total_inodes=100),)}, "disk", "0 of 100 inodes"),
+        ({"disks": (DATA_DISK, api.Disk(path="/volumes/pg", problem="I/O error"))}, "disk", "pg: I/O error"),
+        ({"failing_loops": {"ingress": "KeyError: 1"}}, "agent", "ingress keeps failing: KeyError"),
+        ({"wall_ns": 1}, "clock", "behind the leader"),
+    ],
+)
+async def test_what_an_agent_finds_is_reported(kit, got, said, id_, cause):
+    class Agent:
+        @handles(api.NODE_DIAGNOSE)
+        async def diagnose(self, request, call):
+            return replace(api.Diagnosis(wall_ns=time_ns(), disk_free_bytes=1 << 40), **said)
+
+    kit.server.to_node.use_local((await kit.node()).id, Agent())
+    await notifier(kit)
+    assert await got.within(80) == [{f"node/n1/{id_}": "firing"}]
+    assert cause in got.messages[0]["title"]
+    assert "`" in got.messages[0]["text"]
+
+
+async def test_a_loop_counts_as_failing_from_its_fifth_failure_until_it_runs_again():
+    failures = iter(range(8))
+
+    async def loop():
+        for number in failures:
+            raise KeyError(number)
+        await asyncio.Event().wait()
+
+    task = asyncio.ensure_future(keep_running("example", loop))
+    for seconds, error in (5, None), (60, "KeyError: 7"), (100, None):
+        await asyncio.sleep(seconds)
+        assert failing_loops().get("example") == error
+    task.cancel()
+
+
+async def test_a_token_in_use_is_reported_before_it_expires(kit, got):
+    class Agent:
+        @handles(api.AGENT_DIAGNOSE)
+        async def diagnose(self, request, call):
+            return api.Diagnosis(
+                wall_ns=time_ns(), disk_free_bytes=1 << 40, token_use=kit.server.acl.token_use
+            )
+
+    async def create(name):
+        wanted = Token(name=name, type="management")
+        return (await do(kit, api.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=1200 * S)).token
+
+    kit.dispatcher.add(Agent())
+    await notifier(kit)
+    await create("unused")
+    token = await create("ci")
+    await got.within(1)
+    await ask(kit, api.JOB_LIST, token)
+    id_ = f"cluster/token/{token.accessor_id[:8]}"
+    assert await got.within(890) == []
+    assert await got.within(100) == [{id_: "firing"}]
+    assert "'ci' is in use, and expires" in got.messages[0]["title"]
+    assert token.secret_id not in str(got.messages)
+    assert await got.within(400) == [], "its expiry is no recovery"
+
+
+async def test_a_refused_commit_is_reported_and_quoted_only_to_readers_of_its_record(kit, got):
+    await notifier(kit)
+    error = "commit abc was not applied: cannot read https://me:hush@git.test\n  password = hush"
+    await do(kit, api.VARIABLE_PUT, path="encamp/apply/site", items={"error": error})
+    id_ = "deployment/default/encamp/apply/site"
+    assert await got.within(80) == [{id_: "firing"}]
+    assert "commit abc was not applied" in got.messages[0]["text"]
+    assert "hush" not in str(got.messages)
+    reader = await token_for(kit, "reader", 'namespace "default" { capabilities = ["read-job"] }')
+    [alert] = (await ask(kit, api.ALERT_LIST, reader)).alerts
+    assert "abc" not in str(alert)
+    await do(kit, api.VARIABLE_PUT, path="encamp/apply/site", items={"commit": "def"})
+    assert await got.within(40) == [{id_: "resolved"}]
+
+
+async def test_a_team_hears_of_its_volumes_but_not_of_the_cluster_and_a_deletion_is_no_recovery(kit, got):
+    state = kit.server.context.state
+    policy = BackupPolicy(target="t", cron="@yearly")
+    volume = DynamicVolume(
+        id="v", name="pg", node_id="n", backup=policy, state="unavailable", state_description="EIO"
+    )
+    for table, row in (
+        (
+            "backup_repositories",
+            BackupRepository(
+                target="t", folder="pg", namespace="default", volume_name="pg", volume_id="v", error="denied"
+            ),
+        ),
+        ("volumes", volume),
+        ("lost_nodes", LostNode(id="n", name="n", since_ns=1)),
+    ):
+        state.table(table).put(state.table(table).key_of(row), row)
+    await notifier(kit, events=("job", "volume"), namespaces=("default",))
+    assert await got.within(80) == [
+        {"cluster/backup/default/pg": "firing", "cluster/volume/default/pg/v": "firing"}
+    ]
+    assert "denied" in got.messages[0]["text"]
+    assert "EIO" in got.messages[0]["text"]
+    state.table("volumes").pop(volume.key)
+    await got.within(120)
+    assert "".join(each["text"] for each in got.messages).count("Closed without a recovery") == 2
+
+
+async def test_a_team_silences_exactly_its_own_namespace_and_only_with_the_capability(kit, got):
+    for namespace, job_id in ("shop", "web"), ("data", "shop"):
+        await do(kit, api.NAMESPACE_PUT, spec=Namespace(name=namespace))
+        await do(kit, api.JOB_REGISTER, namespace=namespace, job=make_job(job_id, namespace=namespace))
+    writer = await token_for(kit, "writer", 'namespace "shop" { policy = "write" }')
+    team = await token_for(kit, "team", 'namespace "shop" { capabilities = ["read-job", "silence-alerts"] }')
+    silence = {"pattern": "*", "duration_ns": 600 * S}
+    for token, namespace in (writer, "shop"), (team, "data"):
+        with pytest.raises(PermissionDenied):
+            await ask(kit, api.ALERT_SILENCE_OWN, token, namespace=namespace, **silence)
+    await ask(kit, api.ALERT_SILENCE_OWN, team, namespace="shop", **silence)
+    await do(kit, api.ALERT_SILENCE, namespace="data", job_id="web", **silence)
+    await do(kit, api.ALERT_SILENCE, node="shop", **silence)
+    await notifier(kit)
+    assert await got.within(80) == [{"job/data/shop": "firing"}]
+    assert [each.namespace for each in (await ask(kit, api.ALERT_LIST, team, namespace="*")).silences] == [
+        "shop"
+    ]
+
+
+async def test_a_broken_rule_is_reported_and_neither_silences_nor_resolves_other_alerts(
+    kit, got, monkeypatch
+):
+    await notifier(kit, after_ns=0)
+    await kit.run(make_job())
+    await got.within(10)
+    monkeypatch.setattr("daemon.server.alerts.conditions.of_jobs", None)
+    await do(kit, api.VARIABLE_PUT, path="encamp/apply/site", items={"error": "refused"})
+    assert await got.within(120) == [
+        {"cluster/alerts": "firing", "deployment/default/encamp/apply/site": "firing"}
+    ]

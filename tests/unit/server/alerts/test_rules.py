@@ -5,7 +5,7 @@ import pytest
 from daemon.model.alert import QUEUE_MAX, Alert, Message, Notifier, Silence, StoredNotifier
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.volume import BackupPolicy, DynamicVolume
-from daemon.server.alerts.conditions import of_schedules
+from daemon.server.alerts.cluster_conditions import of_schedules
 from daemon.server.alerts.messages import own_ui_url
 from daemon.server.alerts.rules import Grouping, Tracker
 from daemon.state.commands import AlertsReport, NotifierPut
@@ -46,7 +46,11 @@ def event(second):
             1,
             id="a slow one",
         ),
-        pytest.param(lambda t: {"critical": t % 1000 > 500}, ["firing"] * 2, 1, id="it gets worse"),
+        pytest.param(lambda t: {"critical": 500 < t < 600}, ["firing"] * 2, 1, id="it gets worse"),
+        pytest.param(lambda t: {"critical": t % 200 > 170}, ["firing"], 1, id="it is worse only for moments"),
+        pytest.param(
+            lambda t: {"critical": t % 4000 > 3000}, ["firing"] * 3, 1, id="two outages in one alert"
+        ),
         pytest.param(event, ["event"] * 6, 1, id="an OOM kill every 5 s"),
         pytest.param(lambda t: event(t) if t == 200 else None, ["event"], 1, id="the state forgets an event"),
         pytest.param(lambda t: event(50), [], 0, id="older than the notifier"),

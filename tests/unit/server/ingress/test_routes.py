@@ -14,7 +14,7 @@ from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.ingress import AcmeSettings, IngressReport
+from daemon.model.ingress import AcmeSettings, ErrorRate, IngressReport
 from daemon.model.job import UpdateStrategy
 from daemon.model.resources import Network, Port
 from daemon.model.route import Route
@@ -245,7 +245,7 @@ async def test_variables_are_read_with_the_rights_of_the_job(kit):
 
 async def test_orders_wait_for_dns_back_off_and_renew(kit):
     async def alerts():
-        return [each.summary for each in (await kit.do(api.ALERT_LIST)).alerts if each.kind == "route"]
+        return [each.summary for each in (await kit.do(api.ALERT_LIST)).alerts if "certificate" in each.id]
 
     await kit.run(job())
     assert "ingress acme" in (await kit.route()).certificate.problem and not await alerts()
@@ -313,3 +313,38 @@ async def test_job_why_names_an_unavailable_route(kit):
         f"route {HOST} is unavailable" in why.groups[0].lines[-1]
         and "not approved" in why.groups[0].lines[-1]
     )
+
+
+@pytest.mark.parametrize(
+    ("errors", "route", "health"), [(100, "unavailable", "unhealthy"), (40, "degraded", "degraded")]
+)
+async def test_all_views_show_a_route_whose_requests_fail(kit, errors, route, health):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    report = IngressReport(version=(await kit.news()).config_version)
+    await kit.watch(
+        report=replace(report, error_rates={HOST: ErrorRate(requests=100, errors=errors, is_failing=True)})
+    )
+    found = await kit.route()
+    assert (found.status, found.error_percent) == (route, errors)
+    assert (await kit.do(api.JOB_LIST)).jobs[0].health == health
+    assert f"{errors}% of the requests" in (await kit.do(api.JOB_WHY, id="shop")).headline
+    alerts = {each.id: each.critical for each in (await kit.do(api.ALERT_LIST)).alerts}
+    assert alerts == dict.fromkeys(["job/default/shop", f"route/{HOST}/errors"], errors == 100)
+    await kit.watch(report=report)
+    assert (await kit.route(2)).status == "ready"
+    assert (await kit.do(api.JOB_LIST)).jobs[0].health == "healthy"
+
+
+async def test_a_route_that_no_node_loads_is_unavailable(kit):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(1)
+    for _ in range(35):
+        await kit.watch(report=IngressReport())
+        found = await kit.route()
+    assert found.status == "unavailable"
+    assert "does not load the current routes" in found.problems[0]
+    ids = [each.id for each in (await kit.do(api.ALERT_LIST)).alerts]
+    assert ids == [f"node/{kit.edge.name}/ingress", f"route/{HOST}/unavailable"]

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
 from typing import Literal
 
-from daemon.api.diagnosis import Diagnosis
+from daemon.api.diagnosis import Diagnosis, Disk
 from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
 from daemon.api.rebalance import UnmetSpreadsResponse
 from daemon.jobspec.cron import next_launch_ns
+from daemon.model.alert import Alert
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import PeriodicConfig
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.server import ServerHealth
-from daemon.model.volume import DynamicVolume
+from daemon.model.volume import UNAVAILABLE, DynamicVolume
 from daemon.model.wording import iso, many, size, span
 
 #: a note is a choice that the operator may have made on purpose.
@@ -28,7 +30,8 @@ _Found = Iterator[tuple[Level, str, str]]
 _HOUR_NS = 3600 * NS_PER_S
 _DAY_NS = 24 * _HOUR_NS
 _SKEW_S = 5.0
-_LOG = "the agent's log there (`journalctl -u encamp`)"
+_LISTED_MAX = 20
+AGENT_LOG = "the agent's log there (`journalctl -u encamp`)"
 
 
 class Finding(Wire, frozen=True, kw_only=True):
@@ -72,6 +75,10 @@ class Facts:
     notifiers: dict[str, str] | None = None
     routes: Sequence[RouteStatus] = ()
     spreads: UnmetSpreadsResponse = field(default_factory=UnmetSpreadsResponse)
+    #: None: not known.
+    alerts: Sequence[Alert] | None = None
+    #: whose clock the `ahead_s` of the agents refers to, if they are to be compared with that and not with the first.
+    reference_clock: str = ""
 
     def ago(self, time_ns: int) -> str:
         return f"{span(max(0, self.now_ns - time_ns) / NS_PER_S)} old"
@@ -133,7 +140,7 @@ def _quorum(facts: Facts) -> _Found:
             yield (
                 "warning",
                 f"the server {each.name} {what}",
-                f"See {_LOG}. If it is gone for good, run `encamp operator raft remove-peer {each.id[:8]}`, and "
+                f"See {AGENT_LOG}. If it is gone for good, run `encamp operator raft remove-peer {each.id[:8]}`, and "
                 f"add another.",
             )
         elif not each.voter:
@@ -152,16 +159,13 @@ def _nodes(facts: Facts) -> _Found:
             f"{many(len(ready), 'node')} ready",
             "" if ready else "`encamp cluster token` adds some.",
         )
-    if names := [
-        f"{each.name} ({each.id[:8]})" for each in facts.nodes if each.status in ("down", "disconnected")
-    ]:
+    yield from _lost_nodes(facts)
+    if names := [each.name for each in ready if each.quarantine]:
         yield (
             "warning",
-            f"down: {_names(names)}",
-            f"See {_LOG}. `encamp system gc` deletes nodes that are gone for good.",
+            f"quarantined: {_names(names)}",
+            f"`encamp node status {shlex.quote(names[0])}` says why.",
         )
-    if names := [each.name for each in ready if each.quarantine]:
-        yield "warning", f"quarantined: {_names(names)}", "`encamp node status NODE` says why."
     if names := [each.name for each in ready if each.scheduling_eligibility != "eligible"]:
         yield (
             "note",
@@ -169,13 +173,39 @@ def _nodes(facts: Facts) -> _Found:
             "`encamp node eligibility -enable NODE` changes that.",
         )
     for name, why in facts.silent.items():
-        yield "warning", f"{name} could not be examined: {why}", f"See {_LOG}."
+        yield "warning", f"{name} could not be examined: {why}", f"See {AGENT_LOG}."
     if facts.skipped:
         yield (
             "note",
             f"the clocks and free space of {many(facts.skipped, 'node')} were not checked",
             "-all checks every node.",
         )
+
+
+def _lost_nodes(facts: Facts) -> _Found:
+    down = {each.id: each.name for each in facts.nodes if each.status in ("down", "disconnected")}
+    missed = down
+    if facts.alerts is not None:
+        missed = {
+            each.node_id: each.machine
+            for each in facts.alerts
+            if each.id.endswith(f"/down/{each.node_id[:8]}")
+        }
+    if names := [f"{name} ({id_[:8]})" for id_, name in missed.items()]:
+        advice = f"See {AGENT_LOG}. `encamp alerts dismiss NODE` ends this for a node that is gone for good."
+        yield "warning", f"down: {_names(names)}", advice
+    if names := [name for id_, name in down.items() if id_ not in missed]:
+        yield (
+            "note",
+            f"down after a drain, or dismissed: {_names(names)}",
+            "`encamp system gc` deletes their records.",
+        )
+
+
+def _agents(facts: Facts) -> _Found:
+    for each in facts.agents:
+        for loop, error in each.said.failing_loops.items():
+            yield "warning", f"on {each.name}, {loop} keeps failing: {error}", f"See {AGENT_LOG}."
 
 
 def _versions(facts: Facts) -> _Found:
@@ -195,14 +225,17 @@ def _versions(facts: Facts) -> _Found:
 
 
 def _clocks(facts: Facts) -> _Found:
-    if facts.agents:
-        yield "ok", f"within {_SKEW_S:g} s of each other", ""
-    for each in facts.agents[1:]:
-        if abs(ahead_s := each.ahead_s - facts.agents[0].ahead_s) > _SKEW_S:
+    if not facts.agents:
+        return
+    yield "ok", f"within {_SKEW_S:g} s of each other", ""
+    reference = facts.reference_clock or facts.agents[0].name
+    reference_s = 0.0 if facts.reference_clock else facts.agents[0].ahead_s
+    for each in facts.agents:
+        if abs(ahead_s := each.ahead_s - reference_s) > _SKEW_S:
             way = "ahead of" if ahead_s > 0 else "behind"
             yield (
                 "warning",
-                f"{each.name} is {span(abs(ahead_s))} {way} {facts.agents[0].name}",
+                f"{each.name} is {span(abs(ahead_s))} {way} {reference}",
                 "Run `timedatectl set-ntp true` on both.",
             )
 
@@ -228,9 +261,18 @@ def _ports(facts: Facts) -> _Found:
 
 def _disks(facts: Facts) -> _Found:
     if facts.agents:
-        least = min(facts.agents, key=lambda each: each.said.disk_free_bytes)
-        yield "ok", f"the least free space is {size(least.said.disk_free_bytes)}, on {least.name}", ""
-    advice = "Free some space on the disk of its data_dir, or enlarge the disk."
+        free_of = [(each.said.disk_free_bytes, each.name) for each in facts.agents]
+        free_of += [
+            (disk.free_bytes, each.name)
+            for each in facts.agents
+            for disk in each.said.disks
+            if disk.total_bytes
+        ]
+        least, name = min(free_of)
+        yield "ok", f"the least free space is {size(least)}, on {name}", ""
+    advice = (
+        "Free some space on the disk of its data_dir, or enlarge the disk. `df` and `df -i` show its use."
+    )
     full = {
         each.name: each.disk_problem for each in facts.nodes if each.disk_problem and each.status == "ready"
     }
@@ -244,6 +286,44 @@ def _disks(facts: Facts) -> _Found:
                 f"{each.name} has {size(free)} of {size(total)} free",
                 advice,
             )
+        for position, disk in enumerate(each.said.disks):
+            if position or each.name not in full:
+                yield from _disk(each.name, disk, is_space_checked=not position)
+
+
+def _disk(name: str, disk: Disk, *, is_space_checked: bool) -> _Found:
+    """A volume may have a small file system of its own, so the limits are shares."""
+    free, total = disk.free_bytes, disk.total_bytes
+    path = shlex.quote(disk.path)
+    if disk.problem:
+        yield (
+            "critical",
+            f"{name} cannot use {disk.path}: {disk.problem}",
+            f"Check `findmnt -T {path}` and `dmesg` there.",
+        )
+    elif free < min(total / 10, 20 << 30) and not is_space_checked:
+        yield (
+            "critical" if free < min(total / 50, 100 << 20) else "warning",
+            f"{name} has {size(free)} of {size(total)} free on the disk of {disk.path}",
+            f"Free some space, or enlarge the disk; see `df -h {path}` there.",
+        )
+    elif disk.free_inodes < disk.total_inodes / 20:
+        yield (
+            "warning" if disk.free_inodes else "critical",
+            f"{name} has {disk.free_inodes} of {disk.total_inodes} inodes free on the disk of {disk.path}",
+            f"Delete some files; see `df -i {path}` there.",
+        )
+
+
+def _volumes(facts: Facts) -> _Found:
+    # a volume on a node that is down is unavailable too, which the node's finding covers
+    ready = {each.id for each in facts.nodes if each.status == "ready"}
+    for each in [each for each in facts.volumes if each.state == UNAVAILABLE][:_LISTED_MAX]:
+        yield (
+            "warning" if each.node_id in ready or not facts.nodes else "note",
+            f"the volume {each.name} is unavailable: {each.state_description}",
+            f"See `encamp volume status -namespace {each.namespace} {each.id[:8]}`.",
+        )
 
 
 def _certificates(facts: Facts) -> _Found:
@@ -261,7 +341,7 @@ def _certificates(facts: Facts) -> _Found:
         yield "ok", f"valid for {span(max(0, min(ns for _, ns in left)) / NS_PER_S)} or more{how}", ""
     for each, left_ns in left:
         advice = (
-            f"See {_LOG}."
+            f"See {AGENT_LOG}."
             if each.said.certificate_is_automatic
             else "Replace it and reload the agent, or use `tls { auto = true }`."
         )
@@ -271,7 +351,7 @@ def _certificates(facts: Facts) -> _Found:
             yield "warning", f"the certificate of {each.name} expires in {span(left_ns / NS_PER_S)}", advice
     for each in facts.agents:
         if each.said.http_problem:
-            yield "warning", f"{each.name}: {each.said.http_problem}", f"See {_LOG}."
+            yield "warning", f"{each.name}: {each.said.http_problem}", f"See {AGENT_LOG}."
     if 0 < facts.ca_expires_ns < facts.now_ns + 180 * _DAY_NS:
         yield (
             "warning",
@@ -353,7 +433,7 @@ def _volume_backups(facts: Facts) -> _Found:
                 f"the volume {each.name}",
                 row,
                 due_ns,
-                f"`encamp volume backup {each.name}` tries again.",
+                f"`encamp volume backup -namespace {each.namespace} {shlex.quote(each.name)}` tries again.",
             )
             current += found[0] == "ok"
             yield from [found] if found[0] != "ok" else ()
@@ -399,16 +479,17 @@ def _drivers(facts: Facts) -> _Found:
             ", ".join(f"{name} on {many(count, 'node')}" for name, count in sorted(healthy.items())),
             "",
         )
-    broken: dict[str, list[str]] = {}
+    broken: dict[str, list[NodeStub]] = {}
     for each in ready:
         for name, driver in each.drivers.items():
             if driver.detected and not driver.healthy:
-                broken.setdefault(name, []).append(each.name)
-    for name, names in sorted(broken.items()):
+                broken.setdefault(name, []).append(each)
+    for name, nodes in sorted(broken.items()):
+        why = nodes[0].drivers[name].health_description
         yield (
             "warning",
-            f"{name} is unhealthy on {_names(names)}",
-            "`encamp node status -verbose NODE` says why.",
+            f"{name} is unhealthy on {_names([each.name for each in nodes])}: {why}",
+            f"See `encamp node status -verbose {nodes[0].id[:8]}`.",
         )
     if names := [each.name for each in ready if not any(driver.detected for driver in each.drivers.values())]:
         yield (
@@ -425,6 +506,8 @@ def _routes(facts: Facts) -> _Found:
             f"problems with {_names(broken)}",
             f"`encamp route status {broken[0]}` explains them.",
         )
+    elif pending := [each.id for each in facts.routes if each.status == "pending"]:
+        yield "note", f"not ready yet: {_names(pending)}", f"See `encamp route status {pending[0]}`."
     elif facts.routes:
         yield "ok", f"{many(len(facts.routes), 'route')} without a problem", ""
 
@@ -438,6 +521,16 @@ def _notifiers(facts: Facts) -> _Found:
         if problem:
             advice = f"Check its URL and its receiver, then run `encamp notifier test {name}`."
             yield "warning", f"notifier {name} is failing: {problem}", advice
+
+
+def _alerts(facts: Facts) -> _Found:
+    """The other checks judge the cluster's own failures, and those of jobs do not change the exit code."""
+    if facts.alerts:
+        critical = sum(each.critical for each in facts.alerts)
+        text = f"{many(critical, 'critical alert')}, and {many(len(facts.alerts) - critical, 'warning')}"
+        yield "note", text, "`encamp alerts` lists them."
+    elif facts.alerts is not None:
+        yield "ok", "no alerts", ""
 
 
 def _spreads(facts: Facts) -> _Found:
@@ -455,10 +548,12 @@ _MAY_DIFFER = ("server.retry_join_wan", "http.hosts", "http.networks", "http.ori
 _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Quorum": _quorum,
     "Nodes": _nodes,
+    "Agents": _agents,
     "Versions": _versions,
     "Clocks": _clocks,
     "Ports": _ports,
     "Disks": _disks,
+    "Volumes": _volumes,
     "Certificates": _certificates,
     "Settings": _settings,
     "Backups": _backups,
@@ -466,4 +561,5 @@ _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Routes": _routes,
     "Spreads": _spreads,
     "Notifiers": _notifiers,
+    "Alerts": _alerts,
 }

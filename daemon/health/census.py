@@ -1,0 +1,251 @@
+"""Counts the instances of a service or system group that are wanted, available, and expected soon. Pure.
+
+Theory: an instance that is not available is *expected* while planned work is stopping or starting it, up to a deadline.
+Every other one is missing, whatever the job's phase. So a kind of failure that nobody has foreseen is an outage too.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from daemon.health.availability import Assessor, Purpose, slowest_rules
+from daemon.health.deadlines import Deadlines
+from daemon.health.vacancies import SETTLE_NS, waits_for_volume
+from daemon.health.visibility import why_unobserved
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.completion import stays_complete
+from daemon.model.disruption import Availability
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType, TaskStateName
+from daemon.model.job import Job, TaskGroup
+from daemon.model.policies import UpdateStrategy
+from daemon.model.summary import GroupSummary
+from daemon.model.tasks import MISSING_INPUT
+from daemon.state.state import State
+
+#: how long the tasks of a replacement may be kept from starting, where nothing suggests that this will end.
+_STALL_NS = 20 * NS_PER_S
+_RECHECK_NS = NS_PER_S
+
+
+@dataclass
+class Census:
+    """The instances of one group, without canaries."""
+
+    wanted: int = 0
+    available: int = 0
+    expected: int = 0
+    #: allocations for which there is no room, except those that planned work still has time for.
+    unplaced: int = 0
+    #: the allocations that should serve, but do not.
+    failing: list[Allocation] = field(default_factory=list)
+
+    @property
+    def missing(self) -> int:
+        return max(0, self.wanted - self.available - self.expected)
+
+    @property
+    def is_down(self) -> bool:
+        return self.missing > 0 and not self.available
+
+
+class GroupCensus:
+    """Takes the census of one group at one moment."""
+
+    def __init__(self, state: State, job: Job, group: TaskGroup, deadlines: Deadlines) -> None:
+        self._state = state
+        self._job = job
+        self._group = group
+        self._deadlines = deadlines
+        self._is_system = job.type is JobType.SYSTEM
+        self._counters = state.summary(*job.key).summary.get(group.name) or GroupSummary()
+        self._start_limit_ns = slowest_rules(group).healthy_deadline_ns
+
+    def by_counters(self) -> Census | None:
+        """A shortcut for the two usual states of a large group, none of whose nodes is in doubt."""
+        counters, group = self._counters, self._group
+        if self._is_system or counters.queued or counters.unknown:
+            return None
+        if counters == GroupSummary(starting=group.count) and not self._job.version:
+            oldest = next(self._state.alloc_outlines(*self._job.key), None)
+            if oldest is not None and self._deadlines.has_passed(
+                oldest.create_time_ns + self._start_limit_ns
+            ):
+                return Census(wanted=group.count)
+            return Census(wanted=group.count, expected=group.count)
+        is_plain = (
+            len(group.tasks) == 1 and not group.has_checks and not (group.update and group.update.canary)
+        )
+        is_steady = counters.running == group.count and not counters.starting
+        if is_plain and is_steady and not self._state.restarting(self._job.key, self._deadlines.now_ns):
+            return Census(wanted=group.count, available=group.count)
+        return None
+
+    def by_allocations(self, allocs: list[Allocation]) -> Census:
+        """`allocs`: the outlines of all of the group's."""
+        live = [alloc for alloc in allocs if not alloc.terminal and self._is_instance(alloc)]
+        census = Census(unplaced=self.queued())
+        self._count_live(census, live)
+        vacated = self._vacated(allocs, live)
+        planned = sum(map(self._is_planned_gap, vacated))
+        if self._is_system:
+            census.wanted = len(live) + max(len(vacated), census.unplaced)
+        else:
+            completed = sum(stays_complete(self._group, alloc) for alloc in vacated)
+            census.wanted = self._group.count - completed
+        vacant = max(0, census.wanted - len(live))
+        planned = min(planned, vacant)
+        census.unplaced = max(0, census.unplaced - planned - sum(map(self._has_time_to_move, live)))
+        unexplained = vacant - planned - max(census.unplaced, sum(map(_has_broken_down, vacated)))
+        if unexplained > 0 and self._awaits_scheduler(vacated):
+            planned += unexplained
+        census.expected += planned
+        return census
+
+    # ---- the allocations that exist ----
+
+    def _is_instance(self, alloc: Allocation) -> bool:
+        if not self._is_system:
+            return not alloc.is_canary
+        # nothing can replace it, and its node has an alert of its own
+        node = self._state.node(alloc.node_id)
+        return node is not None and not node.lost
+
+    def _count_live(self, census: Census, live: list[Allocation]) -> None:
+        assessor = Assessor(self._state, self._job, self._group, Purpose.HEALTH, self._deadlines.now_ns)
+        changing: list[tuple[Allocation, Availability]] = []
+        for alloc in live:
+            status = assessor.of(alloc)
+            if why_unobserved(self._state, alloc.node_id, self._group, self._deadlines):
+                census.failing.append(alloc)
+            elif status.is_serving:
+                census.available += 1
+            elif status in (Availability.STARTING, Availability.STOPPING):
+                changing.append((self._whole(alloc), status))
+            else:
+                census.failing.append(alloc)
+        live_ids = {alloc.id for alloc in live} if changing else ()
+        for alloc, status in changing:
+            self._deadlines.check_again_in(_RECHECK_NS)
+            if alloc.overlaps in live_ids:
+                continue  # it fills no gap, so it must not make up for another instance that fails
+            if self._is_planned(alloc, status, is_group_down=not census.available):
+                census.expected += 1
+            else:
+                census.failing.append(alloc)
+
+    def _is_planned(self, alloc: Allocation, status: Availability, *, is_group_down: bool) -> bool:
+        names = (task.name for task in self._group.tasks if task.lifecycle is None)
+        tasks = [alloc.task_states[name] for name in names if name in alloc.task_states]
+        if status is Availability.STOPPING:
+            is_granted = alloc.id in self._state.grants(self._job.key) and not any(
+                task.is_stopping for task in tasks
+            )
+            is_requested = alloc.desired_transition.migrate or any(
+                task.was_asked_to_restart for task in tasks
+            )
+            return is_granted or (is_requested and not self._is_slow_to_stop(alloc))
+        if restarted := [task for task in tasks if task.restarts]:
+            return all(task.was_asked_to_restart for task in restarted) and not self._lacks_input(alloc)
+        if not alloc.previous_allocation:
+            return True
+        previous = self._state.alloc(alloc.previous_allocation)
+        if (previous is not None and _has_broken_down(previous)) or self._lacks_input(alloc):
+            return False
+        # `alloc stop` is an order, and no deployment or drain watches over its replacement
+        is_ordered = previous is not None and previous.desired_transition.is_order
+        if is_ordered and is_group_down and not any(task.started_at_ns for task in tasks):
+            return not self._deadlines.has_passed(alloc.create_time_ns + _STALL_NS)
+        return True
+
+    def _lacks_input(self, alloc: Allocation) -> bool:
+        """Whether a template keeps waiting for something, such as a variable that was purged."""
+        waiting = (task for task in alloc.task_states.values() if task.state is TaskStateName.PENDING)
+        return any(
+            event.message.startswith(MISSING_INPUT) and self._deadlines.has_passed(event.time_ns + _STALL_NS)
+            for task in waiting
+            for event in task.events[-1:]
+        )
+
+    def _is_slow_to_stop(self, alloc: Allocation) -> bool:
+        return self._deadlines.has_passed(alloc.modify_time_ns + self._group.stop_limit_ns)
+
+    def _has_time_to_move(self, alloc: Allocation) -> bool:
+        """It keeps serving while its drain or restart finds no room for it."""
+        if not alloc.is_leaving:
+            return False
+        node = self._state.node(alloc.node_id)
+        since_ns = node.drain_strategy.started_at_ns if node and node.drain_strategy else alloc.modify_time_ns
+        return not self._deadlines.has_passed(since_ns + self._group.stop_limit_ns + self._start_limit_ns)
+
+    # ---- those that do not ----
+
+    def queued(self) -> int:
+        # an evaluation that was cancelled or has placed nothing may leave the counter behind
+        evals = self._state.evals_by_job(*self._job.key) if self._counters.queued else ()
+        is_waiting = any(each.status in (EvalStatus.BLOCKED, EvalStatus.PENDING) for each in evals)
+        return self._counters.queued if is_waiting else 0
+
+    def _vacated(self, allocs: list[Allocation], live: list[Allocation]) -> list[Allocation]:
+        """The last allocation of each index, or of each node of a system group, that has no live one."""
+        if not self._is_system and len(live) >= self._group.count:
+            return []
+        ended = [self._whole(alloc) for alloc in allocs if alloc.terminal and self._is_instance(alloc)]
+        if not ended:
+            return []
+        ended.sort(key=lambda alloc: alloc.create_index)
+        latest = {self._slot(alloc): alloc for alloc in ended}
+        for alloc in live:
+            latest.pop(self._slot(alloc), None)
+        if self._is_system:
+            return [alloc for alloc in latest.values() if self._should_return(alloc)]
+        return [alloc for alloc in latest.values() if alloc.index < self._group.count]
+
+    def _slot(self, alloc: Allocation) -> str:
+        return alloc.node_id if self._is_system else alloc.name or self._whole(alloc).name
+
+    def _should_return(self, alloc: Allocation) -> bool:
+        """Whether the node of a system group's allocation is still meant to run one."""
+        node = self._state.node(alloc.node_id)
+        if node is None or not node.serving or alloc.job_spec_index != self._job.job_modify_index:
+            return False
+        return alloc.awaits_volume or (
+            alloc.client_status is ClientStatus.FAILED and not alloc.server_terminal
+        )
+
+    def _is_planned_gap(self, alloc: Allocation) -> bool:
+        """Whether its replacement waits for its end, or for the volume operation that has stopped it."""
+        if _has_broken_down(alloc) or why_unobserved(
+            self._state, alloc.node_id, self._group, self._deadlines
+        ):
+            return False
+        if not alloc.client_terminal:
+            return not self._is_slow_to_stop(alloc)
+        if not waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns):
+            return False
+        self._deadlines.check_again_in(_RECHECK_NS)
+        return not self._deadlines.has_passed(alloc.modify_time_ns + self._start_limit_ns)
+
+    def _awaits_scheduler(self, vacated: list[Allocation]) -> bool:
+        """Whether instances may still be waiting for an evaluation, for their deployment, or for `depends_on`."""
+        deployment = self._state.latest_deployment(*self._job.key)
+        is_current = deployment is not None and deployment.job_version == self._job.version
+        if deployment is not None and is_current and deployment.status is DeploymentStatus.FAILED:
+            return False
+        limit_ns = self._start_limit_ns
+        if self._job.has_dependencies:
+            limit_ns = max(limit_ns, (self._group.update or UpdateStrategy()).progress_deadline_ns)
+        has_work = any(not each.terminal for each in self._state.evals_by_job(*self._job.key))
+        if not has_work and not (deployment is not None and deployment.active):
+            limit_ns = SETTLE_NS
+        since_ns = max([self._job.submit_time_ns, *(alloc.modify_time_ns for alloc in vacated)])
+        return not self._deadlines.has_passed(since_ns + limit_ns)
+
+    def _whole(self, outline: Allocation) -> Allocation:
+        return self._state.alloc(outline.id) or outline
+
+
+def _has_broken_down(alloc: Allocation) -> bool:
+    """Whether an allocation has ended, or was replaced, without anybody having planned that."""
+    failures = (ClientStatus.FAILED, ClientStatus.LOST, ClientStatus.UNKNOWN)
+    return alloc.client_status in failures or bool(alloc.preempted_by_allocation)

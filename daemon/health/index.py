@@ -1,0 +1,125 @@
+"""Caches the assessment of each job that was asked for, until a change or a deadline concerns that job. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+from daemon.health.deadlines import Deadlines
+from daemon.health.job_health import Assessment, assess
+from daemon.health.visibility import is_doubtful
+from daemon.model.job import Job
+from daemon.model.node import Node
+from daemon.state.changes import Changes
+from daemon.state.job_index import JobKey
+from daemon.state.state import State
+
+#: a job with more instances is judged by its counters where they suffice.
+_LARGE = 100
+#: a job that needs a look at each of so many allocations is judged at most once in this time for each of them.
+_HUGE, _PAUSE_NS = 1000, 200_000
+
+
+class _Entry(NamedTuple):
+    assessment: Assessment
+    expires_ns: float
+
+
+class HealthIndex:
+    """One for each server."""
+
+    def __init__(self, state: State, now_ns: Callable[[], int]) -> None:
+        self._state = state
+        self._now_ns = now_ns
+        self._reset()
+
+    def _reset(self) -> None:
+        self._known: dict[JobKey, _Entry] = {}
+        #: the entries of huge jobs, which outlast changes.
+        self._held: dict[JobKey, _Entry] = {}
+        self._observations = self._state.observations
+        self._changed_nodes: set[str] = set()
+        #: the jobs on each doubtful node; None: nobody has asked yet.
+        self._doubtful: dict[str, set[JobKey]] | None = None
+
+    def observe(self, changes: Changes) -> None:
+        """Consumer of changes."""
+        if changes.reset:
+            self._reset()
+        if self._doubtful is None:
+            return
+        for old, new in changes.nodes:
+            if old is not None and (new is None or _visibility(old) != _visibility(new)):
+                self._changed_nodes.add(old.id)
+        if len(self._changed_nodes) > self._state.node_count:
+            self._reset()
+        for before, after in changes.jobs:
+            if (job := after or before) is not None:
+                self._held.pop(job.key, None)
+                self._known.pop(job.key, None)
+                self._known.pop((job.namespace, job.parent_id), None)
+        if self._known:
+            for key in _jobs_of(changes):
+                self._known.pop(key, None)
+
+    def refresh(self) -> int:
+        """Take in what has become known about nodes and routes. Returns the time, for `at`."""
+        state = self._state
+        before, self._observations = self._observations, state.observations
+        if before is not state.observations:
+            self._changed_nodes |= set(before.unheard_nodes) ^ set(state.observations.unheard_nodes)
+            for key in (*before.route_failures, *state.observations.route_failures):
+                self._known.pop(key, None)
+        if self._doubtful is None:
+            self._doubtful = {}
+            self._changed_nodes = {node.id for node in state.nodes() if is_doubtful(state, node)}
+        while self._changed_nodes:
+            node_id = self._changed_nodes.pop()
+            jobs = {(alloc.namespace, alloc.job_id) for alloc in state.allocs_by_node(node_id)}
+            for key in jobs:
+                self._known.pop(key, None)
+            self._doubtful.pop(node_id, None)
+            if (node := state.node(node_id)) is not None and is_doubtful(state, node):
+                self._doubtful[node_id] = jobs
+        return self._now_ns()
+
+    def of(self, job: Job) -> Assessment:
+        """`job`: a latest version."""
+        return self.at(self.refresh(), job.key, job)
+
+    def at(self, now_ns: int, key: JobKey, job: Job) -> Assessment:
+        """Like `of`, for many jobs after one `refresh`."""
+        entry = self._known.get(key)
+        if entry is not None and now_ns < entry.expires_ns:
+            return entry.assessment
+        entry = self._held.get(key)
+        if entry is not None and now_ns < entry.expires_ns:
+            return entry.assessment
+        is_large = sum(group.count for group in job.task_groups) > _LARGE
+        trusts_counters = is_large and not any(key in jobs for jobs in (self._doubtful or {}).values())
+        deadlines = Deadlines(now_ns)
+        assessment = assess(self._state, job, deadlines, trusts_counters=trusts_counters)
+        # a caller that works in turns may hold a version that has been replaced
+        if self._state.job(*key) is job:
+            self._known[key] = _Entry(assessment, deadlines.next_ns)
+            if assessment.wanted > _HUGE:
+                self._held[key] = _Entry(assessment, now_ns + assessment.wanted * _PAUSE_NS)
+        return assessment
+
+    def jobs(self) -> dict[JobKey, Assessment]:
+        """All jobs but launches."""
+        now_ns = self.refresh()
+        return {key: self.at(now_ns, key, job) for key, job, _ in self._state.jobs_from()}
+
+
+def _visibility(node: Node) -> tuple[object, ...]:
+    """The fields on which the health of its allocations depends."""
+    return node.epoch, node.is_absent
+
+
+def _jobs_of(changes: Changes) -> Iterator[JobKey]:
+    rows: list[Any] = [new or old for old, new in (*changes.allocs, *changes.evals, *changes.deployments)]
+    rows += [each for old, new in changes.pairs_of("services") for each in (*old, *new)]
+    yield from ((each.namespace, each.job_id) for each in (*rows, *changes.blocks) if each)
+    yield from changes.keys_of("launches")
+    yield from changes.keys_of("disruptions")

@@ -1,0 +1,60 @@
+"""The share of a route's recent requests that have failed on one ingress node. Pure.
+
+Theory: *recent* is the last half minute, extended into the past until there are enough requests to judge by. So a route
+with one request a minute is judged too, and a busy one recovers quickly.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import NamedTuple
+
+from daemon.model.ingress import ErrorRate
+
+_WINDOW_S, _KEPT_S = 30.0, 1800.0
+_REQUESTS_MIN = 10
+#: a route fails if so many requests, and this share, have failed, and not only in one burst.
+_ERRORS_MIN, _SHARE_MIN, _BURST_S = 3, 0.2, 10.0
+
+
+class _Sample(NamedTuple):
+    time_s: float
+    requests: int
+    errors: int
+    abandoned: int
+
+
+class ErrorWindow:
+    """The requests that Caddy has tried to forward to the instances of one route."""
+
+    def __init__(self) -> None:
+        self._samples: deque[_Sample] = deque()
+
+    def add(self, now_s: float, requests: int, errors: int, abandoned: int) -> None:
+        """`errors`: those with a 5xx status. `abandoned`: those whose client has given up waiting."""
+        if requests > 0:
+            self._samples.append(_Sample(now_s, requests, min(errors, requests), abandoned))
+        self._samples = deque(self._latest(now_s, _WINDOW_S))
+
+    def rate(self, now_s: float) -> ErrorRate:
+        samples = self._samples
+        requests = sum(each.requests for each in samples)
+        # long polls are abandoned all the time, so those count only if nothing else gets a response
+        all_fail = all(each.errors + each.abandoned >= each.requests for each in samples)
+        errors = requests if all_fail else sum(each.errors for each in samples)
+        times = [each.time_s for each in samples if all_fail or each.errors]
+        is_high = errors >= max(_ERRORS_MIN, _SHARE_MIN * requests) and times[-1] - times[0] >= _BURST_S
+        continues = all_fail or any(each.errors for each in self._latest(now_s, _BURST_S))
+        return ErrorRate(requests=requests, errors=errors, is_failing=is_high and continues)
+
+    def _latest(self, now_s: float, period_s: float) -> list[_Sample]:
+        found: list[_Sample] = []
+        requests = 0
+        for sample in reversed(self._samples):
+            # by the last request, because silence is no recovery
+            is_enough = requests >= _REQUESTS_MIN and found[0].time_s - sample.time_s > period_s
+            if is_enough or now_s - sample.time_s > _KEPT_S:
+                break
+            found.append(sample)
+            requests += sample.requests
+        return found[::-1]

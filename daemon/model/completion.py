@@ -1,0 +1,28 @@
+"""Tells an allocation that has done its work from one that was stopped. Both have the status `complete`. Pure."""
+
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus
+from daemon.model.job import TaskGroup
+from daemon.model.tasks import EventType, TaskState
+
+_KILLED = frozenset({EventType.KILLING, EventType.KILLED})
+#: events of a task that is killed because nothing is left to do in its allocation.
+_WITH_THE_REST = frozenset({EventType.LEADER_DEAD, EventType.MAIN_DEAD})
+
+
+def did_its_work(alloc: Allocation) -> bool:
+    """True when every task ended successfully, and the servers stopped none of them."""
+    states = alloc.task_states.values()
+    return alloc.client_status == ClientStatus.COMPLETE and bool(states) and all(map(_ended_itself, states))
+
+
+def stays_complete(group: TaskGroup, alloc: Allocation) -> bool:
+    """True when it has completed in a group with `may_complete`, and nobody has asked for another run."""
+    return group.may_complete and not alloc.server_terminal and did_its_work(alloc)
+
+
+def _ended_itself(state: TaskState) -> bool:
+    """True when the task ended by itself, or with the main tasks; not if it was killed or never started."""
+    said = {event.type for event in state.events}
+    cut_off = not state.started_at_ns or not said.isdisjoint(_KILLED)
+    return state.successful and not (cut_off and said.isdisjoint(_WITH_THE_REST))

@@ -1,0 +1,238 @@
+"""Derives the alerts about nodes, servers, volumes and tokens, most of them by the rules of `cluster status`. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterator, Mapping
+from datetime import UTC
+from typing import Any
+
+from daemon.api.login import AUTH_METHODS
+from daemon.api.node_list import node_stub
+from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, problems
+from daemon.model.alert import Alert, LostNode
+from daemon.model.authority import HTTPS
+from daemon.model.backup import BackupRepository
+from daemon.model.base import NS_PER_S
+from daemon.model.node import Node
+from daemon.model.server import ServerHealth
+from daemon.model.volume import UNAVAILABLE, Step
+from daemon.model.wording import iso, span
+from daemon.server.login.bindings import may_have_issued
+from daemon.state.state import State
+
+_HOUR_NS = 3600 * NS_PER_S
+#: how long a machine that has left for a reboot may stay away.
+_REBOOT_NS = 300 * NS_PER_S
+#: a token expires soon in the last quarter of its life, but not earlier than this.
+_TOKEN_WARNING_NS = 7 * 24 * _HOUR_NS
+#: a drain without a deadline, or one step of a volume operation, is overdue after this time.
+_DRAIN_NS, _VOLUME_STEP_NS = _HOUR_NS, 6 * _HOUR_NS
+
+
+def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
+    """Also of the lost nodes whose records were garbage-collected."""
+    for row in lost_nodes(state, now_ns):
+        node = state.node(row.id)
+        yield Alert(
+            id=f"node/{row.name}/down/{row.id[:8]}",
+            summary=f"node {row.name} is {node.status if node is not None else 'down'}",
+            critical=True,
+            node_id=row.id,
+            since_ns=row.since_ns,
+            details=(f"See {AGENT_LOG}. If it is gone for good, run `encamp alerts dismiss {row.id[:8]}`.",),
+        )
+    for node in state.nodes():
+        if not node.lost:
+            yield from _of_node(node, now_ns)
+
+
+def lost_nodes(state: State, now_ns: int) -> Iterator[LostNode]:
+    """Those that were neither retired nor dismissed."""
+    remembered = state.table("lost_nodes")
+    yield from (row for row in remembered.values() if not row.is_dismissed)
+    for node in state.nodes():
+        if not node.lost or node.is_retired or node.id in remembered:
+            continue
+        if not (node.is_drained and now_ns < node.status_updated_at_ns + _REBOOT_NS):
+            yield LostNode(
+                id=node.id, name=node.name, since_ns=state.calendar.day_ns(node.status_updated_at_ns)
+            )
+
+
+def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
+    checks = {}
+    if node.disk_problem:
+        checks["disk"] = "Disks"
+    if node.quarantined:
+        checks["quarantine"] = "Nodes"
+    if any(driver.detected and not driver.healthy for driver in node.drivers.values()):
+        checks["driver"] = "Drivers"
+    for name, check in checks.items():
+        yield from _found(
+            f"node/{node.name}/{name}", check, Facts(0, nodes=[node_stub(node)]), node_id=node.id
+        )
+    drain = node.drain_strategy
+    if drain is not None and not drain.deadline_ns and now_ns > drain.started_at_ns + _DRAIN_NS:
+        yield Alert(
+            id=f"node/{node.name}/drain",
+            summary=f"the drain of node {node.name} has not ended after an hour",
+            node_id=node.id,
+            details=(f"`encamp node status {node.id[:8]}` shows what is left.",),
+        )
+
+
+def of_notifiers(state: State) -> Iterator[Alert]:
+    for row in state.table("notifiers").values():
+        yield from _found(
+            f"cluster/notifier/{row.name}", "Notifiers", Facts(0, notifiers={row.name: row.problem})
+        )
+
+
+def of_servers(
+    members: Collection[ServerHealth], alive: Collection[str], dead: Collection[str]
+) -> Iterator[Alert]:
+    """`alive` and `dead`: names, according to the gossip, which also knows those that the autopilot has removed."""
+    names = {each.name for each in members}
+    troubled = {name: ("is down", True) for name in sorted(dead) if name not in names}
+    for each in members:
+        if each.status == "failed" and each.name in alive:
+            troubled[each.name] = "is running, but the leader cannot reach it; check the network", True
+        elif each.status == "failed":
+            troubled[each.name or each.id] = "is down", True
+        elif not each.healthy:
+            troubled[each.name or each.id] = "responds slowly, or lags behind the leader", False
+        elif each.name in dead:
+            troubled[each.name] = "is not reached by gossip; open its gossip port for UDP and TCP", False
+    for name, (problem, is_critical) in troubled.items():
+        yield Alert(
+            id=f"cluster/server/{name}",
+            summary=f"server {name} {problem}",
+            critical=is_critical,
+            details=(f"See `encamp cluster status`, and {AGENT_LOG}.",),
+        )
+
+
+def of_quorum(state: State) -> Iterator[Alert]:
+    """The last time without a working leader, in which nothing could be reported."""
+    row = state.table("uptime").get("")
+    if row is not None and row.outage_end_ns:
+        began_ns, ended_ns = row.outage_end_ns - row.outage_ns, row.outage_end_ns
+        yield Alert(
+            id="cluster/quorum",
+            summary=f"the cluster had no quorum for up to {span(row.outage_ns / NS_PER_S)}, and has one again",
+            status="event",
+            critical=True,
+            event_ns=ended_ns,
+            details=(
+                f"No failure was repaired or reported after {iso(began_ns, UTC)}. See `encamp cluster status`.",
+            ),
+        )
+
+
+def of_broken_rule(error: Exception) -> Alert:
+    return Alert(
+        id="cluster/alerts",
+        summary=f"some alerts cannot be determined: {type(error).__name__}: {error}"[:500],
+        critical=True,
+        details=("See the leader's log (`journalctl -u encamp`).",),
+    )
+
+
+def ids_of_agent(name: str) -> dict[str, str]:
+    """The alerts that only an examination of the agent can decide, with their checks."""
+    return {
+        f"node/{name}/disk": "Disks",
+        f"node/{name}/clock": "Clocks",
+        f"node/{name}/agent": "Agents",
+        f"cluster/ports/{name}": "Ports",
+        f"cluster/certificate/{name}": "Certificates",
+        f"cluster/snapshot/{name}": "Backups",
+    }
+
+
+def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
+    """`agent.ahead_s` is relative to the leader's clock."""
+    # without a leader, the rules do not judge the backups of the whole cluster
+    facts = Facts(agent.said.wall_ns, has_leader=False, agents=[agent], reference_clock="the leader")
+    for id_, check in ids_of_agent(agent.name).items():
+        yield from _found(id_, check, facts, node_id=node_id)
+
+
+def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
+    """An agent that sends heartbeats, but does not say how it is."""
+    return _found(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
+
+
+def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
+    """Those that their nodes cannot provide, and operations that do not end. A lost node has an alert of its own."""
+    for volume in state.table("volumes").values():
+        if volume.copy_of:
+            continue
+        id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
+        operation = volume.operation
+        if volume.state == UNAVAILABLE:
+            yield from _found(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
+        elif (
+            operation
+            and volume.step not in (None, Step.WAIT)
+            and now_ns > operation.modify_time_ns + _VOLUME_STEP_NS
+        ):
+            yield Alert(
+                id=id_,
+                summary=f"the {operation.kind} of the volume {volume.name} has not ended after six hours",
+                namespace=volume.namespace,
+                details=(
+                    f"See `encamp volume status -namespace {volume.namespace} {shlex.quote(volume.name)}`.",
+                ),
+            )
+
+
+def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator[Alert]:
+    """Those that are in use and expire soon. `used_ns`: when each was last presented, by accessor."""
+    methods = list(state.table(AUTH_METHODS.table).values())
+    for token in filter(None, map(state.acl.tokens.get, sorted(used_ns))):
+        life_ns = token.expiration_time_ns - token.create_time_ns
+        warning_ns = min(life_ns // 4, _TOKEN_WARNING_NS)
+        soon_ns = token.expiration_time_ns - warning_ns
+        is_in_use = used_ns[token.accessor_id] > soon_ns - 3 * warning_ns
+        # whoever has logged in simply does so again
+        if day_ns < soon_ns or not is_in_use or any(may_have_issued(each, token) for each in methods):
+            continue
+        verb = "has expired" if token.is_expired(day_ns) else "expires"
+        yield Alert(
+            id=f"cluster/token/{token.accessor_id[:8]}",
+            summary=f"the token {token.name!r} is in use, and {verb} at {iso(token.expiration_time_ns, UTC)}",
+            since_ns=soon_ns,
+            details=("Replace it with `encamp acl token create`, and then delete it.",),
+        )
+
+
+def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:
+    """Backups that have failed or are overdue, and the expiry of the CA."""
+    if (authority := state.table("authorities").get(HTTPS)) is not None:
+        facts = Facts(day_ns, ca_expires_ns=authority.signing_root.expires_ns)
+        yield from _found("cluster/ca", "Certificates", facts)
+    rows: dict[tuple[str, str], list[BackupRepository]] = {}
+    for row in state.volumes.repositories.values():
+        rows.setdefault((row.namespace, row.volume_name), []).append(row)
+    for target in state.table("backup_targets").values():
+        facts = Facts(day_ns, targets=[target], repositories=rows.get(("", ""), ()))
+        yield from _found(f"cluster/state-backup/{target.name}", "Backups", facts)
+    for each in state.table("volumes").values():
+        if own := rows.get((each.namespace, each.name)):
+            id_ = f"cluster/backup/{each.namespace}/{each.name}"
+            yield from _found(
+                id_, "Backups", Facts(day_ns, volumes=[each], repositories=own), namespace=each.namespace
+            )
+
+
+def _found(id_: str, check: str, facts: Facts, **fields: Any) -> Iterator[Alert]:
+    """The worst problem that one check finds, with the others as details."""
+    found = sorted(problems(facts, check), key=lambda each: -LEVELS.index(each.level))
+    if found:
+        worst, *others = found[:5]
+        details = (*(each.text[:500] for each in others), worst.advice)
+        yield Alert(
+            id=id_, summary=worst.text[:500], critical=worst.level == "critical", details=details, **fields
+        )

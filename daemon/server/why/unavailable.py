@@ -1,0 +1,71 @@
+"""Explains the instances that are not available although their allocations look well, or are missing quietly. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.api.jobs import GroupWhy
+from daemon.health.deadlines import Deadlines
+from daemon.health.job_health import Assessment
+from daemon.health.visibility import why_unobserved
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, JobType, TaskStateName
+from daemon.model.job import Job, TaskGroup
+from daemon.model.service import Health
+from daemon.model.tasks import WAITS
+from daemon.state.state import State
+
+_NO_NODE = (
+    "No ready node matches the job's datacenters, node pool, constraints and drivers; "
+    "`encamp node status` lists the nodes."
+)
+
+
+def with_unavailable(
+    state: State, job: Job, found: GroupWhy, assessment: Assessment, now_ns: int
+) -> GroupWhy:
+    """Add a line for each, unless the group's lines name it already."""
+    group = job.group(found.group)
+    if group is None:
+        return found
+    lines = []
+    for alloc in filter(None, map(state.alloc, assessment.failing)):
+        if alloc.task_group != group.name or alloc.client_status is ClientStatus.UNKNOWN:
+            continue
+        where = f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]})"
+        node = state.node(alloc.node_id)
+        if node is not None and node.held:
+            continue  # the group has one line for all of them
+        if why := why_unobserved(state, alloc.node_id, group, Deadlines(now_ns)):
+            lines.append(
+                f"{where} may not be working: {why}; see `encamp node status -verbose {alloc.node_id[:8]}`"
+            )
+        elif not any(alloc.id[:8] in line for line in found.lines):
+            lines.append(f"{where} is not available: {_reason(state, group, alloc)}")
+    if (
+        job.type is JobType.SYSTEM
+        and not (assessment.available or found.desired or found.lines)
+        and group.count
+    ):
+        lines.append(_NO_NODE)
+    return replace(found, lines=(*lines, *found.lines))
+
+
+def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:
+    short = alloc.id[:8]
+    for name, task in alloc.task_states.items():
+        spec = group.task(name)
+        lifecycle = spec.lifecycle if spec is not None else None
+        is_prestart = lifecycle is not None and lifecycle.hook == "prestart" and not lifecycle.sidecar
+        if is_prestart and task.state is TaskStateName.RUNNING:
+            return f"its prestart task {name!r} has not ended; see `encamp alloc logs {short} {name}`"
+        if task.state is TaskStateName.PENDING and task.events and task.events[-1].type in WAITS:
+            return f"task {name!r} is waiting: {task.events[-1].lines[0]}"
+        if task.is_stopping:
+            return f"task {name!r} is being stopped; see `encamp alloc status {short}`"
+    for spec in group.tasks:
+        main = alloc.task_states.get(spec.name)
+        if spec.lifecycle is None and (main is None or main.state is not TaskStateName.RUNNING):
+            return f"task {spec.name!r} is not running; see `encamp alloc status {short}`"
+    warns = any(each.status is Health.WARNING for each in state.services.of_alloc(alloc.id))
+    return f"{'a check warns' if warns else 'its checks have not passed'}; see `encamp alloc checks {short}`"

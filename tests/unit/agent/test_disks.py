@@ -1,0 +1,31 @@
+"""The measurement of the file systems that a node uses."""
+
+import os
+import shutil
+import threading
+
+from daemon.agent import disks
+
+
+async def test_each_file_system_is_listed_once_and_so_is_each_missing_volume(tmp_path):
+    (tmp_path / "volume").mkdir()
+    paths = {"": True, "volume": True, "gone": True, "images": False}
+    disk, gone = await disks.DiskProbe().measure({str(tmp_path / name): must for name, must in paths.items()})
+    assert (disk.path, disk.total_bytes, disk.problem) == (
+        str(tmp_path),
+        shutil.disk_usage(tmp_path).total,
+        "",
+    )
+    assert (gone.path, gone.problem) == (str(tmp_path / "gone"), "No such file or directory")
+
+
+async def test_a_mount_that_hangs_is_named_and_takes_only_one_thread(tmp_path, monkeypatch):
+    released, statvfs = threading.Event(), os.statvfs
+    monkeypatch.setattr(os, "statvfs", lambda path: released.wait() and statvfs(path))
+    monkeypatch.setattr(disks, "_LIMIT_S", 0.01)
+    probe, before = disks.DiskProbe(), set(threading.enumerate())
+    found = [await probe.measure({str(tmp_path): True}) for _ in range(3)]
+    [thread] = set(threading.enumerate()) - before
+    released.set()
+    thread.join()
+    assert [disk.problem for [disk] in found] == ["its file system does not respond"] * 3

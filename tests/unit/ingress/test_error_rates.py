@@ -1,0 +1,27 @@
+"""When the requests of a route count as failing."""
+
+import pytest
+
+from daemon.ingress.error_rates import ErrorWindow
+
+
+@pytest.mark.parametrize(
+    ("traffic", "is_failing"),
+    [
+        pytest.param(lambda t: (30, 30, 0), True, id="only errors"),
+        pytest.param(lambda t: (30, 10, 0), True, id="one instance of three"),
+        pytest.param(lambda t: (100, 2, 0), False, id="a few errors"),
+        pytest.param(lambda t: (0, 0, 0) if t % 60 else (1, 1, 0), True, id="one request a minute"),
+        pytest.param(lambda t: (50, 50, 0) if t == 150 else (0, 0, 0), False, id="one burst"),
+        pytest.param(lambda t: (50, 50, 0) if t < 100 else (0, 0, 0), True, id="the clients have left"),
+        pytest.param(lambda t: (30, 30 if t < 280 else 0, 0), False, id="a recovery"),
+        pytest.param(lambda t: (5, 0, 5), True, id="no response"),
+        pytest.param(lambda t: (5, 0, 3), False, id="long polls"),
+        pytest.param(lambda t: (0, 0, 0), False, id="no traffic"),
+    ],
+)
+def test_after_five_minutes(traffic, is_failing):
+    window = ErrorWindow()
+    for second in range(0, 301, 3):
+        window.add(second, *traffic(second))
+    assert window.rate(300).is_failing == is_failing
