@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 
 from daemon.model.ingress import CHALLENGE_PATH
 from plugins.syscalls import memfd_create
+from plugins.tls import configure_libraries
 
 if TYPE_CHECKING:
     from acme.client import ClientV2
@@ -81,6 +82,7 @@ def _client(asked: Json, result: Json) -> ClientV2:
         if response.status_code in (429, 503):
             result["retry_after_s"] = ClientV2.retry_after(response, 0).timestamp() - time.time()
 
+    configure_libraries()
     roots: Any = True
     if asked["ca"]:
         roots = f"/proc/self/fd/{memfd_create('roots')}"

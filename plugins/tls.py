@@ -3,18 +3,49 @@
 from __future__ import annotations
 
 import ssl
+from typing import Any
 
 
 def client_context(*, verify: bool = True, ca_file: str = "", ca_pem: str = "") -> ssl.SSLContext:
     """Return a new context that trusts `ca_file` and `ca_pem`, or else the CAs of the machine. Reading those is
     slow."""
-    context = ssl.create_default_context(cafile=ca_file or None, cadata=ca_pem or None)
+    context = _lenient(ssl.create_default_context(cafile=ca_file or None, cadata=ca_pem or None))
+    if not verify:
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def configure_libraries() -> None:
+    """Make `requests`, and libraries that create a default context, accept what `client_context` accepts. This
+    changes the whole process, so it is for helper processes whose libraries take no context."""
+    import requests
+
+    adapter = requests.adapters.HTTPAdapter
+
+    of_machine = client_context()
+    # `requests` loads the CAs that its caller names
+    of_caller = _lenient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    create = ssl.create_default_context
+    describe_pool = adapter.build_connection_pool_key_attributes
+
+    def create_lenient(*arguments: Any, **options: Any) -> ssl.SSLContext:
+        return _lenient(create(*arguments, **options))
+
+    def with_context(self: Any, request: Any, verify: Any, cert: Any = None) -> Any:
+        host, pool = describe_pool(self, request, verify, cert)
+        if verify:
+            pool["ssl_context"] = of_machine if verify is True else of_caller
+        return host, pool
+
+    ssl.create_default_context = create_lenient
+    adapter.build_connection_pool_key_attributes = with_context  # type: ignore[method-assign]
+
+
+def _lenient(context: ssl.SSLContext) -> ssl.SSLContext:
     # Python 3.13 made strict checks the default. They reject the CA that a plain `openssl req -x509` creates, because
     # it has no key usage extension; curl, git and Go programs accept it.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     # also a default since 3.13: a trusted intermediate CA is enough
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if not verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
     return context
