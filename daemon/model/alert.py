@@ -23,6 +23,10 @@ UPTIME_NS, OUTAGE_NS = 20 * NS_PER_S, 60 * NS_PER_S
 _REPEAT_MIN_NS = 600 * NS_PER_S
 #: begins the error of a message that is not retried, because it would block the later ones.
 REJECTED = "a message was rejected: "
+#: the feature level of `Message.reported_ns`.
+PAGING_SINCE = 5
+#: the alert that `notifier test` sends.
+TEST_ID = "cluster/test"
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
 #: an older event is not reported.
 EVENT_NS = 24 * 3600 * NS_PER_S
@@ -172,10 +176,14 @@ class NotifierStatus(Notifier, frozen=True, kw_only=True):
 class Message(Wire, frozen=True, kw_only=True):
     """One notification. `counts` is by status, and includes the alerts for which it has no room."""
 
+    newer: ClassVar[dict[str, int]] = {"reported_ns": PAGING_SINCE}
+
     id: str
     time_ns: int
     alerts: tuple[Alert, ...]
     counts: dict[str, int]
+    #: the `Reported.time_ns` of its alerts, by which those without room are found; 0: not known.
+    reported_ns: int = 0
 
 
 class StoredNotifier(Wire, frozen=True, kw_only=True):

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlsplit
 from msgspec.structs import replace
 
 from daemon.model.addresses import host_port
-from daemon.model.alert import Alert, Message, StoredNotifier
+from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
 from daemon.model.wording import iso, many
 from daemon.state.state import State
 
@@ -52,7 +52,14 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             )
         listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines)))
     counts = Counter(str(each.status) for each in alerts)
-    return Message(id=id_, time_ns=day_ns, alerts=tuple(listed), counts=dict(sorted(counts.items())))
+    reported_ns = now_ns if state.feature_level >= PAGING_SINCE else 0
+    return Message(
+        id=id_,
+        time_ns=day_ns,
+        alerts=tuple(listed),
+        counts=dict(sorted(counts.items())),
+        reported_ns=reported_ns,
+    )
 
 
 def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:

@@ -18,6 +18,8 @@ from daemon.model.base import NS_PER_S
 #: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to MEMORY_NS.
 CLEAR_NS = 15 * NS_PER_S
 MEMORY_NS = 3600 * NS_PER_S
+#: how long an end is remembered while messages wait: a paging service needs those that no message lists.
+_UNDELIVERED_NS = 7 * 24 * 3600 * NS_PER_S
 #: the least time between two reports of events with the same id.
 REPEAT_NS = 1800 * NS_PER_S
 #: a message is sent when nothing was added for QUIET_NS, or after GATHER_NS, but not within GAP_NS of the last one.
@@ -154,6 +156,7 @@ class Tracker:
 
     def obsolete(self, notifier: StoredNotifier, said: Mapping[str, Reported]) -> list[str]:
         """The ids of the records that no decision needs any more."""
+        memory_ns = _UNDELIVERED_NS if notifier.queue or notifier.dropped else MEMORY_NS
         return sorted(
             id_
             for id_, old in said.items()
@@ -161,7 +164,7 @@ class Tracker:
             or (
                 old.alert.status != "firing"
                 and id_ not in self.alerts
-                and self.now_ns - old.time_ns > MEMORY_NS
+                and self.now_ns - old.time_ns > memory_ns
             )
         )[:CHANGES_MAX]
 

@@ -17,6 +17,7 @@ from daemon.model.alert import (
     OUTAGES_SINCE,
     REDACTED,
     SECRET_FIELDS,
+    TEST_ID,
     VOLUME_EVENTS,
     Alert,
     Message,
@@ -201,9 +202,7 @@ class AlertEndpoints(ResourceEndpoints):
             self._leader().deliveries,
             self._context.clock.wall_ns(),
         )
-        alert = Alert(
-            id="cluster/test", summary=f"a test of notifier {row.name}", status="event", event_ns=day_ns
-        )
+        alert = Alert(id=TEST_ID, summary=f"a test of notifier {row.name}", status="event", event_ns=day_ns)
         message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
         for problem in filter(
             None, await asyncio.gather(deliveries.deliver(row, message), deliveries.beat(row))
