@@ -7,6 +7,7 @@ from random import Random
 from daemon.api.access import Role
 from daemon.config.settings import AclSettings, ServerSettings
 from daemon.consensus.raft.messages import decode_message, encode_message
+from daemon.notify.outcome import Outcome
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
@@ -113,7 +114,11 @@ class SimServer:
         dispatcher = Dispatcher()
         # the same everywhere, and from no randomness of its own
         ports |= {"wrapping_keys": WrappingKeys((b"w" * 32,)), "signing_key": lambda: (b"signs", "public")}
-        server = Server(config, ServerPorts(**ports, notify=lambda order: self.world.notify(order)))
+
+        async def notify(order):
+            return Outcome(await self.world.notify(order))
+
+        server = Server(config, ServerPorts(**ports, notify=notify))
         try:
             await server.start(dispatcher, on_fatal=lambda why: self.world.violated(f"{process.name}: {why}"))
             listener = SimListener(self.world, dispatcher, self.target)

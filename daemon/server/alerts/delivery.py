@@ -11,12 +11,16 @@ import json
 import logging
 from collections.abc import Callable
 from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import REJECTED, Message, StoredNotifier, check_secrets
+from daemon.model.alert import Message, Reported, StoredNotifier, check_secrets
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.scopes import DEFAULT
+from daemon.notify.outcome import PARTIAL, QUOTE, Outcome, is_final
 from daemon.server.alerts.messages import payload
 from daemon.server.alerts.sender import Send
 from daemon.server.context import ServerContext
@@ -30,6 +34,21 @@ log = logging.getLogger("encamp.alerts")
 HEARTBEAT_S = 60.0
 RETRY_S, RETRY_MAX_S = 5.0, 120.0
 _PROCESSES_MAX = 8
+
+
+def _differ(problem: str, recorded: str) -> bool:
+    """Ignores the receiver's own words, which may have a new request id each time."""
+    return problem.partition(QUOTE)[0] != recorded.partition(QUOTE)[0]
+
+
+def _is_due(record: Reported, row: StoredNotifier, message: Message) -> bool:
+    """Whether the record is from this message, or may be from a lost one."""
+    if record.time_ns == message.reported_ns:
+        return True
+    if message.reported_ns and (record.time_ns > message.reported_ns or not row.dropped):
+        return False
+    # repeating a condition is harmless, but an old event would reopen an incident that somebody has closed
+    return record.alert.status != "event" or record.alert.event_ns > row.delivered_ns
 
 
 class Deliveries(Controller):
@@ -74,26 +93,53 @@ class Deliveries(Controller):
         self._changed.notify()
 
     async def _empty_queue(self, name: str) -> None:
-        retry_s = RETRY_S
         while row := self._context.state.table("notifiers").get(name):
-            if not row.queue:
+            if row.queue:
+                await self._work_off(name, row.queue[0])
+            else:
                 await self._changed.wait_past(self._changed.value)
-                continue
-            error, id_ = await self.deliver(row, row.queue[0]), row.queue[0].id
-            if not error or error.startswith(REJECTED):
-                await self._record(name, id_, error)
+
+    async def _work_off(self, name: str, message: Message) -> None:
+        """Try until the message has left the queue."""
+        retry_s = RETRY_S
+        # only in memory: a paging service ignores what a new leader repeats
+        paged: dict[str, str] = {}
+        while (row := self._context.state.table("notifiers").get(name)) and message in row.queue[:1]:
+            outcome = await self._attempt(row, message, unlisted=self._unlisted(row, message), paged=paged)
+            if outcome.problem.startswith(PARTIAL):
+                # a delivery and then a failure: servers of every version understand that
+                await self._record(name, message.id, "")
+            if is_final(outcome.problem):
+                await self._record(name, message.id, outcome.problem)
+                return
+            if len(outcome.paged) > len(paged):
+                paged = outcome.paged
                 retry_s = RETRY_S
-                continue
-            if error != row.error:
-                await self._record(name, id_, error)
-            await asyncio.sleep(retry_s)
+                if outcome.is_out_of_time and not outcome.retry_after_s:
+                    continue
+            if _differ(outcome.problem, row.error):
+                await self._record(name, message.id, outcome.problem)
+            await asyncio.sleep(max(retry_s, outcome.retry_after_s))
             retry_s = min(RETRY_MAX_S, 2 * retry_s)
+
+    def _unlisted(self, row: StoredNotifier, message: Message) -> list[dict[str, Any]]:
+        """For a paging service: the alerts for which this message has no room, and those of lost messages."""
+        if not row.dropped and len(message.alerts) == sum(message.counts.values()):
+            return []
+        listed = {each.id for each in message.alerts}
+        records = (
+            each for each in self._context.state.table("reported").values() if each.notifier == row.name
+        )
+        due = (each.alert for each in records if _is_due(each, row, message))
+        alerts = tuple(each for each in due if each.id not in listed)
+        return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
 
     async def _keep_beating(self, name: str) -> None:
         mono_s = self._context.clock.mono_s
         while row := self._context.state.table("notifiers").get(name):
             next_s = mono_s() + HEARTBEAT_S
-            if (error := await self.beat(row)) != row.heartbeat_error:
+            error = await self.beat(row)
+            if _differ(error, row.heartbeat_error):
                 await self._record(name, "", error)
             await asyncio.sleep(next_s - mono_s())
 
@@ -113,13 +159,19 @@ class Deliveries(Controller):
                 await asyncio.sleep(RETRY_S)
 
     async def deliver(self, row: StoredNotifier, message: Message) -> str:
-        """Send one message. Returns why that has failed, or ""."""
+        """Send one message past the queue. Returns why that has failed, or ""."""
+        return (await self._attempt(row, message)).problem
+
+    async def _attempt(self, row: StoredNotifier, message: Message, **more: object) -> Outcome:
         try:
             secrets = self.secrets(row)
         except EncampError as error:
-            return error.message
-        body = payload(message, row, self._context.region, self._ui_url())
-        return await self.send(url=secrets["url"], secret=secrets.get("secret", ""), payload=body)
+            return Outcome(error.message)
+        body = self._payload(row, message)
+        return await self._run(url=secrets["url"], secret=secrets.get("secret", ""), payload=body, **more)
+
+    def _payload(self, row: StoredNotifier, message: Message) -> dict[str, Any]:
+        return payload(message, row, self._context.region, self._ui_url())
 
     async def beat(self, row: StoredNotifier) -> str:
         """Call the heartbeat URL, if there is one. This also notices a missing variable before a message needs it."""
@@ -130,7 +182,10 @@ class Deliveries(Controller):
         return f"heartbeat_url: {problem}" if url and (problem := await self.send(url=url)) else ""
 
     async def send(self, **order: object) -> str:
-        """Run a helper process."""
+        """Run a helper process. Returns why it has failed, or ""."""
+        return (await self._run(**order)).problem
+
+    async def _run(self, **order: object) -> Outcome:
         async with self._slots:
             return await self._send(order)
 

@@ -5,17 +5,24 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import msgspec
+
 from daemon.aio.helper import run_helper
+from daemon.notify.outcome import Outcome
 
-#: an order for daemon/notify.py -> why it has failed, or "".
-Send = Callable[[dict[str, Any]], Awaitable[str]]
+#: carries out an order for daemon/notify/__main__.py.
+Send = Callable[[dict[str, Any]], Awaitable[Outcome]]
+#: the time that the receiver has.
 DEADLINE_S = 30
+#: for starting Python and loading Apprise, which take a second of CPU time, on an overloaded machine.
+START_S = 270
 
 
-async def send(order: dict[str, Any]) -> str:
+async def send(order: dict[str, Any]) -> Outcome:
     """See `Send`."""
     try:
-        await run_helper("daemon.notify", order, DEADLINE_S)
-    except OSError as error:
-        return str(error)
-    return ""
+        output = await run_helper("daemon.notify", order | {"deadline_s": DEADLINE_S}, START_S + DEADLINE_S)
+        # a library may have printed something before
+        return msgspec.json.decode(output.rpartition(b"\n")[2], type=Outcome)
+    except (OSError, msgspec.DecodeError) as error:
+        return Outcome(str(error))

@@ -120,18 +120,20 @@ def test_the_commands(dev_agent, receivers, tmp_path):
 
 
 async def test_a_redirect_is_a_failure_and_a_helper_that_hangs_is_killed(receivers, monkeypatch):
-    assert "302" in await sender.send({"url": receivers.web.url.replace("//", "//a:b@") + "/moved"})
+    assert "302" in (await sender.send({"url": receivers.web.url.replace("//", "//a:b@") + "/moved"})).problem
     assert receivers.web.asked[0][1]["Authorization"] == "Basic YTpi"
     monkeypatch.setattr(sender, "DEADLINE_S", 1)
     with socket.create_server(("127.0.0.1", 0)) as mute:
-        assert await sender.send({"url": f"http://127.0.0.1:{mute.getsockname()[1]}"})
+        outcome = await sender.send({"url": f"http://127.0.0.1:{mute.getsockname()[1]}"})
+    assert outcome.problem == "no response within 1 s"
     assert not with_word("daemon.notify", psutil.Process().children())
 
 
 async def test_an_error_of_mail_has_its_cause_and_says_whether_to_retry(receivers):
     async def error(to):
         url = f"mailto://127.0.0.1:{receivers.smtp.port}?from=encamp@example.com&to={to}@example.com"
-        return await sender.send({"url": url, "payload": {"counts": {}, "text": "text", "title": "title"}})
+        payload = {"counts": {}, "text": "text", "title": "title"}
+        return (await sender.send({"url": url, "payload": payload})).problem
 
     receivers.is_down = True
     final, passing = await error("gone"), await error("ops")

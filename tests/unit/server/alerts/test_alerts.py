@@ -20,6 +20,7 @@ from daemon.model.scopes import Namespace
 from daemon.model.tasks import STDERR, EventType, TaskEvent
 from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.model.write import WriteId
+from daemon.notify.outcome import Outcome
 from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
 from plugins.loops import failing_loops, keep_running
@@ -45,7 +46,7 @@ class Receiver:
             self.beats += 1
         elif not self.problem:
             self.messages.append(order["payload"])
-        return self.problem
+        return Outcome(self.problem)
 
     async def within(self, seconds):
         """The new messages, each as id -> status."""

@@ -1,0 +1,142 @@
+"""Opens and closes one incident for each alert at a paging service.
+
+Theory: the key of an incident follows from the alert, so a repeated request changes nothing, and nothing is stored.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from dataclasses import dataclass, replace
+from typing import Any
+
+import requests
+from apprise import NotifyType
+from apprise.plugins.jira import JIRA_API_LOOKUP
+from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
+
+from daemon.model.alert import REJECTED, TEST_ID
+from daemon.notify.outcome import PARTIAL, Outcome, is_final
+from daemon.notify.services import Notification, Responses, Service, load
+
+
+@dataclass(frozen=True)
+class Pager:
+    """How to steer one of Apprise's plugins."""
+
+    #: the attribute for the key of an incident.
+    key: str = "dedup"
+    #: the attribute for the severity, which is also an option of the URL, and its values; "": Apprise sets it, if any.
+    severity: str = ""
+    warning: object = None
+    critical: object = None
+    #: by region, for services with Opsgenie's API.
+    api: dict[str, str] | None = None
+
+
+#: by the name of the plugin's class.
+PAGERS = {
+    "NotifyFireHydrant": Pager(),
+    "NotifyGoAlert": Pager(),
+    "NotifyILert": Pager("dedup", "priority", "low", "high"),
+    "NotifyIncidentIO": Pager(),
+    "NotifyJira": Pager("alias", "priority", 3, 1, JIRA_API_LOOKUP),
+    "NotifyOpsgenie": Pager("alias", "priority", 3, 1, OPSGENIE_API_LOOKUP),
+    "NotifyOpsiMate": Pager(),
+    "NotifyPagerDuty": Pager(),
+    "NotifyPagerTree": Pager("thirdparty", "urgency", "medium", "critical"),
+    "NotifySIGNL4": Pager("external_id"),
+    "NotifySplunk": Pager("entity_id"),
+    "NotifySquadcast": Pager("dedup", "priority", "P3", "P1"),
+}
+
+
+class Pages(Notification):
+    """Continues where the previous attempt has stopped."""
+
+    def __init__(self, order: dict[str, Any], service: Service) -> None:
+        super().__init__(order, service)
+        self._pager = PAGERS[type(service).__name__]
+        self._paged: dict[str, str] = dict(order.get("paged", {}))
+        self._sets_severity = bool(self._pager.severity) and f"{self._pager.severity}=" not in order["url"]
+
+    def send(self) -> Outcome:
+        """An alert that the service rejects does not hold up the others."""
+        alerts = [*self.order["payload"]["alerts"], *self.order.get("unlisted", ())]
+        alerts.sort(key=lambda each: (each["status"] == "resolved", each["severity"] != "critical"))
+        for alert in alerts:
+            if alert["id"] in self._paged:
+                continue
+            outcome = self._page(alert)
+            if alert["id"] == TEST_ID and not outcome.problem:
+                outcome = self._page(alert | {"status": "resolved"})
+            if not is_final(outcome.problem):
+                return replace(outcome, paged=self._paged)
+            self._paged[alert["id"]] = outcome.problem
+        return Outcome(self._problem())
+
+    def interrupted(self, cause: str) -> Outcome:
+        """The request in progress will be repeated."""
+        return Outcome(cause, self.responses.retry_after_s, dict(self._paged))
+
+    def _problem(self) -> str:
+        failed = [id_ for id_, problem in self._paged.items() if problem]
+        if not failed:
+            return ""
+        first = self._paged[failed[0]]
+        if all(each.startswith(REJECTED) for each in self._paged.values()):
+            return first
+        reason = first.removeprefix(REJECTED).removeprefix(PARTIAL)
+        others = f" and {len(failed) - 1} more" if len(failed) > 1 else ""
+        return f"{PARTIAL}for {failed[0]}{others}, {reason}"
+
+    def _page(self, alert: dict[str, Any]) -> Outcome:
+        self.responses = Responses()
+        service = self._service_for(alert)
+        place = f"Alert {alert['id']} in region {self.order['payload']['region']}, since {alert['since']}"
+        text = "\n".join(filter(None, (*alert["details"], alert["url"], place)))
+        title = " ".join(alert["summary"].split())
+        if 0 < service.title_maxlen < len(title):
+            text = f"{title}\n{text}"
+        if alert["status"] == "resolved":
+            return self._close(service, title, text)
+        if alert["severity"] != "critical":
+            return self.notify(service, title, text, NotifyType.WARNING)
+        outcome = self.notify(service, title, text, NotifyType.FAILURE)
+        if self._pager.api and self._sets_severity and not outcome.problem:
+            # an open incident keeps the priority of its warning. The key may lack the right to change that, which
+            # must not hold up other pages.
+            self._change(service, requests.put, "priority", {"priority": f"P{service.priority}"})
+        return outcome
+
+    def _service_for(self, alert: dict[str, Any]) -> Service:
+        # a used one would pause for a second before each request
+        service = load(self.order["url"])
+        pager = self._pager
+        # a key in the URL tells clusters apart whose regions have the same name
+        names = [getattr(service, pager.key) or "", self.order["payload"]["region"], alert["id"]]
+        # services limit the length and the characters of a key
+        digest = hashlib.sha256(json.dumps(names).encode()).hexdigest()
+        setattr(service, pager.key, f"encamp-{digest[:32]}")
+        if self._sets_severity:
+            setattr(
+                service, pager.severity, pager.critical if alert["severity"] == "critical" else pager.warning
+            )
+        if pager.api:
+            # further requests with the same alias would add no responders
+            service.batch_size = service.default_batch_size
+        return service
+
+    def _close(self, service: Service, title: str, text: str) -> Outcome:
+        if self._pager.api:
+            is_closed = self._change(service, requests.post, "close", {"source": "encamp", "note": text})
+            return Outcome() if is_closed else self.failure()
+        service.action = "map"
+        return self.notify(service, title, text, NotifyType.SUCCESS)
+
+    def _change(self, service: Service, method: object, action: str, body: dict[str, str]) -> bool:
+        """Apprise itself changes only the incidents that it remembers, and none by its alias."""
+        assert self._pager.api is not None
+        url = f"{self._pager.api[service.region_name]}/{service.alias}/{action}"
+        is_done, _ = service._fetch(method, url, body, {"identifierType": "alias"})
+        return bool(is_done)
