@@ -10,11 +10,13 @@ import click
 from daemon.api.resource import Resource, payload, with_payload
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option
-from daemon.cli.session import Session
+from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import Report, clean
 from daemon.cli.with_session import with_session
 
 R = TypeVar("R")
+#: longer than the server waits for the helper process that checks or tests a notifier.
+NOTIFIER_S = 315.0
 
 
 def all_of(session: Session, resource: Resource[Any], **fields: Any) -> list[Any]:
@@ -30,7 +32,8 @@ def get(session: Session, resource: Resource[R], key: str, **fields: Any) -> R:
 
 def put(session: Session, resource: Resource[R], row: R) -> None:
     """Create or replace an object."""
-    session.call(resource.put, **with_payload(resource.put.request, row))
+    timeout_s = NOTIFIER_S if resource.table == "notifiers" else CALL_S
+    session.call(resource.put, timeout_s=timeout_s, **with_payload(resource.put.request, row))
 
 
 def delete(session: Session, resource: Resource[Any], key: str) -> None:

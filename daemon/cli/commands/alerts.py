@@ -23,9 +23,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.scopes import DEFAULT
 
-#: longer than the server waits for its helper process.
-_SEND_S = 45.0
-
 
 @command("list", example="encamp alerts\nencamp alerts -namespace shop -json")
 @json_option
@@ -146,7 +143,7 @@ def dismiss(session: Session, node: str) -> None:
 def apply(session: Session, file: str, is_json: bool) -> None:
     """Create or replace a notifier. `-` is stdin. `encamp help alerts` describes the file."""
     spec = spec_file.load(session.console, file, spec_file.read_notifier, is_json=is_json)
-    session.call(api.NOTIFIER_PUT, notifier=spec, timeout_s=_SEND_S)
+    session.call(api.NOTIFIER_PUT, notifier=spec, timeout_s=resources.NOTIFIER_S)
     session.console.line(
         f'Applied notifier "{spec.name}". `encamp notifier test {spec.name}` sends a test message.'
     )
@@ -157,7 +154,7 @@ def apply(session: Session, file: str, is_json: bool) -> None:
 @with_session
 def test(session: Session, name: str) -> None:
     """Send a test message from the leader, and call the heartbeat URL."""
-    session.call(api.NOTIFIER_TEST, name=name, timeout_s=_SEND_S)
+    session.call(api.NOTIFIER_TEST, name=name, timeout_s=resources.NOTIFIER_S)
     session.console.line(f'Notifier "{clean(name)}" has delivered a test message.')
 
 
