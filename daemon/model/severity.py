@@ -25,9 +25,9 @@ class Severity(StrEnum):
 
 _WORDS = {
     Severity.OK: "healthy active running ready passing successful success alive eligible stable leader",
-    Severity.TRANSIENT: "pending deploying starting initializing promotable canary queued waiting deleting",
+    Severity.TRANSIENT: "pending deploying starting initializing canary queued waiting deleting",
     Severity.WARNING: "degraded restarting reverted draining ineligible paused warning unknown disconnected "
-    "quarantined disk-full held suspect",
+    "quarantined disk-full held suspect promotable",
     Severity.CRITICAL: "failed blocked unhealthy unavailable failing failure down lost abandoned critical",
     Severity.INACTIVE: "complete idle stopped dead left canceled cancelled removed unchecked",
 }

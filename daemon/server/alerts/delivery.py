@@ -145,6 +145,10 @@ class Deliveries(Controller):
 
     async def _record(self, name: str, message_id: str, error: str) -> None:
         """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""
+        row = self._context.state.table("notifiers").get(name)
+        if row is None or row.spec.url_from:
+            # whoever may write that variable must not read the responses of any URL that the server can reach
+            error = error.partition(QUOTE)[0]
         if error:
             log.warning("notifier %s is failing: %s", name, error)
         while True:

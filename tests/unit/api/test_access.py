@@ -72,6 +72,8 @@ Allocations.Signal                  alloc-lifecycle              operator
 Allocations.Stats                   read-job                     operator reader
 Allocations.Traffic                 read-job                     operator reader
 Alert.List                          read-job                     operator reader
+Alert.Dismiss                       node:write                   operator
+Alert.SilenceInNamespace            silence-alerts               operator
 Alert.Silence                       operator:write               operator
 Ingress.Approve                     cluster:manage               operator
 Ingress.Root                        read-job                     operator reader
@@ -338,7 +340,7 @@ async def test_who_may_call(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", [name for name, each in OPERATIONS.items() if issubclass(each.request, api.Request)]
+    "name", sorted(name for name, each in OPERATIONS.items() if issubclass(each.request, api.Request))
 )
 async def test_a_forwarded_request_has_the_rights_of_its_caller(name: str) -> None:
     operation, (_, roles) = OPERATIONS[name], EXPECTED[name]

@@ -63,9 +63,10 @@ async def test_all_files_are_small_and_are_sent_once(kit):
     for file in FILES:
         path = f"/ui/assets/{file.name}"
         answer = await http.send("GET", path, headers={"accept-encoding": "gzip"})
-        assert gzip.decompress(answer.body) == file.read_bytes() or file.name == "resources.js", (
-            "only that is generated"
-        )
+        if file.name == "format.js":
+            assert b'["reverted","warn"]' in gzip.decompress(answer.body)
+        elif file.name != "resources.js":
+            assert gzip.decompress(answer.body) == file.read_bytes(), "only those are generated"
         size += len(answer.body)
         assert (await http.send("GET", path, headers={"if-none-match": answer.headers["etag"]})).status == 304
     assert size < 65_000

@@ -1,5 +1,6 @@
 """`apply -watch`, poll by poll, with real git."""
 
+import json
 import subprocess
 
 import pytest
@@ -175,3 +176,27 @@ def test_healing_undoes_a_manual_revert_unless_the_deployment_had_failed(
         poll(), regions.sleep(30)
     assert encamp("job", "revert", "-detach", "web", "0").code == 0
     assert said in poll()
+
+
+@pytest.mark.parametrize(
+    ("text", "is_refused"), [(job_text("web"), False), ("job {", True)], ids=["applied", "refused"]
+)
+def test_the_error_of_an_unreachable_repository_leaves_the_record_when_it_is_back(
+    repository, encamp, text, is_refused
+):
+    def error():
+        return json.loads(encamp("var", "get", "-out", "json", "encamp/apply/a").out)["Items"].get(
+            "error", ""
+        )
+
+    poll = repository.watcher()
+    repository.commit({"a/web.hcl": text})
+    poll()
+    before = error()
+    assert bool(before) == is_refused
+    away = repository.path.rename(repository.path.with_name("away"))
+    poll()
+    assert error() not in ("", before)
+    away.rename(repository.path)
+    poll()
+    assert error() == before

@@ -116,3 +116,11 @@ async def test_the_pages_of_dropped_messages_are_made_up_for(kit, helper, monkey
     helper.failure = None
     await asyncio.sleep(130)
     assert helper.open == {"job/default/db", "job/default/cache"}
+
+
+async def test_the_response_of_a_url_from_a_variable_is_not_listed(kit, helper):
+    await do(kit, api.VARIABLE_PUT, path="hook", items={"url": "http://127.0.0.1/internal"})
+    await notifier(kit, url="", url_from="hook", after_ns=0)
+    helper.failure = Outcome(f"status 403{QUOTE}private")
+    await block(kit, "web")
+    assert (await status(kit)).problem == "status 403"

@@ -67,6 +67,7 @@ LEAST = {
     "evaluate-job": "Job.Evaluate",
     "stable-job": "Job.Stable",
     "tag-job-version": "Job.TagVersion",
+    "silence-alerts": "Alert.SilenceInNamespace",
     "scale-job": "Job.Scale",
     "dispatch-job": "Job.Dispatch",
     "force-periodic-job": "Periodic.Force",
@@ -95,7 +96,7 @@ LEAST = {
     "variables: destroy": "Variables.Delete",
     "node: read": "Node.Diagnose ClientStats.Stats Node.GetNode Node.List Node.Usage NodeMeta.Read Status.Members",
     "node: write": """Allocations.GarbageCollectAll Node.Deregister Node.Evaluate Node.UpdateDrain
-        Node.UpdateEligibility NodeMeta.Apply""",
+        Node.UpdateEligibility NodeMeta.Apply Alert.Dismiss""",
     "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",
     "node_pool: write": "NodePool.UpsertNodePool",
     "node_pool: delete": "NodePool.DeleteNodePool",

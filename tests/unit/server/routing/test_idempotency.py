@@ -302,7 +302,13 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *(f"HostVolume.{each}" for each in ("Move", "Backup", "Restore", "Cancel", "Release")),
             *("BackupTarget.Upsert", "BackupTarget.Delete"),
             # and tests/unit/server/alerts/test_alerts.py these
-            *("Notifier.Upsert", "Notifier.Delete", "Alert.Silence"),
+            *(
+                "Notifier.Upsert",
+                "Notifier.Delete",
+                "Alert.Silence",
+                "Alert.SilenceInNamespace",
+                "Alert.Dismiss",
+            ),
             # and tests/unit/server/ingress/test_routes.py these
             *("Ingress.Approve", "Ingress.SetAcme", "Ingress.SetUI", "Route.Retry"),
         }
