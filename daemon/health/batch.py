@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.health.deadlines import Deadlines
-from daemon.health.visibility import why_unobserved
+from daemon.health.doubts import why_in_doubt
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -47,7 +47,7 @@ def stuck_allocations(state: State, job: Job, deadlines: Deadlines) -> list[Allo
         group = job.group(alloc.task_group)
         if alloc.terminal or group is None:
             continue
-        if why_unobserved(state, alloc.node_id, group, deadlines):
+        if why_in_doubt(state, alloc, group, deadlines):
             stuck.append(alloc)
         elif alloc.client_status is ClientStatus.RUNNING and len(group.tasks) == 1:
             continue

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 
 from daemon.health.availability import Assessor, Purpose, slowest_rules
 from daemon.health.deadlines import Deadlines
+from daemon.health.doubts import why_in_doubt
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
-from daemon.health.visibility import why_unobserved
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import stays_complete
@@ -116,7 +116,7 @@ class GroupCensus:
         changing: list[tuple[Allocation, Availability]] = []
         for alloc in live:
             status = assessor.of(alloc)
-            if why_unobserved(self._state, alloc.node_id, self._group, self._deadlines):
+            if why_in_doubt(self._state, alloc, self._group, self._deadlines):
                 census.failing.append(alloc)
             elif status.is_serving:
                 census.available += 1
@@ -215,9 +215,7 @@ class GroupCensus:
 
     def _is_planned_gap(self, alloc: Allocation) -> bool:
         """Whether its replacement waits for its end, or for the volume operation that has stopped it."""
-        if _has_broken_down(alloc) or why_unobserved(
-            self._state, alloc.node_id, self._group, self._deadlines
-        ):
+        if _has_broken_down(alloc) or why_in_doubt(self._state, alloc, self._group, self._deadlines):
             return False
         if not alloc.client_terminal:
             return not self._is_slow_to_stop(alloc)

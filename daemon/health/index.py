@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from daemon.health.deadlines import Deadlines
+from daemon.health.doubts import is_doubtful
 from daemon.health.job_health import Assessment, assess
-from daemon.health.visibility import is_doubtful
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.state.changes import Changes

@@ -10,6 +10,8 @@ from daemon.model.enums import Eligibility, NodeStatus
 PLUGIN_PROBLEM = "unique.plugin.problem."
 #: the attribute by which a node says that it cannot start new work for lack of disk space, and where.
 DISK_PROBLEM = "unique.storage.problem"
+#: the attributes by which it says that clients cannot reach some of its allocations.
+LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.
 LEAVE_MARK = "leave"
 #: begins the event of a change of eligibility.

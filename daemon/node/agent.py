@@ -27,6 +27,7 @@ from daemon.api.connect import MeshTrafficResponse
 from daemon.api.nodes import NodeHeartbeatResponse
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
+from daemon.node.addresses import LostAddresses
 from daemon.node.allocations import Allocations
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.client_stop import ClientStop
@@ -156,7 +157,8 @@ class NodeAgent:
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
         node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
-        node = self._space.advertise(node)
+        node = self._addresses.advertise(self._space.advertise(node))
+        node = self._mesh.advertise(node) if self._mesh is not None else node
         node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
 
@@ -224,6 +226,7 @@ class NodeAgent:
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
             ("disk space", self._space.run),
+            ("addresses", self._addresses.run),
             ("driver health", self._drivers.run),
             ("probes", self._probes.run),
             ("devices", self._devices.run),
@@ -246,6 +249,7 @@ class NodeAgent:
             self.runners.values, lambda: self._heartbeat.silent_s, heard=self.ready, machine=self._machine
         )
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
+        self._addresses = LostAddresses(self._probes.addresses, self.runners.values, self._heartbeat.changed)
         self._load = LoadReporter(
             identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz
         )
@@ -339,7 +343,12 @@ class NodeAgent:
             from daemon.node.connect.mesh import Mesh
 
             parts = self.identity, self._server, self._watcher
-            self._mesh = Mesh(self.config.state_path / _PROXY, *parts, lambda: self._watch.state_index)
+            self._mesh = Mesh(
+                self.config.state_path / _PROXY,
+                *parts,
+                lambda: self._watch.state_index,
+                self._heartbeat.changed,
+            )
         return self._mesh
 
     async def traffic(self, alloc_id: str = "") -> MeshTrafficResponse:

@@ -130,6 +130,14 @@ class Fingerprints:
             for is_own, result in self._results()
         ]
 
+    def addresses(self) -> set[str]:
+        """Those that the machine has, and those that a plugin offers for it."""
+        found: set[str] = set()
+        for _, result in self._results():
+            found.update(address for _, address in result.resources.addresses or ())
+            found.update(address for _, address, _ in result.resources.networks or ())
+        return found
+
     def resources(self, config: NodeConfig, devices: tuple[NodeDevice, ...] = ()) -> NodeResources:
         """The node's resources, combined from the results of all probes; `devices` come from the device plugins."""
         facts: dict[str, int] = {}

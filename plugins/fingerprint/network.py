@@ -45,7 +45,7 @@ class NetworkProbe(Fingerprinter):
     """unique.network.ip-address and the node's networks."""
 
     name: ClassVar[str] = "network"
-    period_s: ClassVar[float] = 60
+    period_s: ClassVar[float] = 15
 
     def __init__(self, addresses: Callable[[], Addresses] = machine_addresses) -> None:
         self.addresses = addresses

@@ -8,7 +8,7 @@ URL = "http://receiver.invalid"
 
 
 class Receiver:
-    """Keeps the open alerts. One is reported again only for a new outage; only an open alert may end."""
+    """Keeps the open alerts. One is reported again only if it has changed; only an open alert may end."""
 
     def __init__(self, world):
         self._world = world
@@ -53,11 +53,12 @@ class Receiver:
             self.firing.pop(id_, None)
 
     def _is_news(self, alert):
-        """A warning has become critical, or the subject has run again since the last message."""
+        """Its severity has changed, or the subject has run again since the last message."""
+        if alert["severity"] != self.firing[alert["id"]]["severity"]:
+            return True
         if alert["severity"] != "critical":
             return False
         since_s = self._fired_s[alert["id"]]
-        has_run = any(
+        return any(
             task.responded_until_s > since_s or task.responds for task in self._world.started[alert["job"]]
         )
-        return has_run or self.firing[alert["id"]]["severity"] == "warning"

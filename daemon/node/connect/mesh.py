@@ -33,8 +33,9 @@ from daemon.api.connect import (
     MeshTrustRequest,
 )
 from daemon.api.templates import SourceKind
-from daemon.model.errors import EncampError, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.intention import identity, parts
+from daemon.model.node import MESH_PROBLEM, Node
 from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
 from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
@@ -45,6 +46,7 @@ from daemon.node.runner.taskconfig import Placed
 from daemon.node.templates.watcher import Key, Reader, Watcher
 from daemon.proxy.table import Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
+from plugins.loops import note_failure, note_success
 
 log = logging.getLogger("encamp.connect")
 
@@ -55,6 +57,7 @@ _RETRY_MAX_S = 15.0
 #: the longest time between two looks at the clock, which may jump, and at the proxy, which may hang.
 _RECHECK_S = 60.0
 _STORE_AGAIN_S = 2.0
+_PING_S = 5.0
 #: what it means for connections while a loop fails.
 _EFFECTS = {
     "proxy": "the proxy of the service mesh lacks the current routes and intentions",
@@ -77,7 +80,10 @@ class Mesh:
         server: ServerPort,
         watcher: Watcher,
         state_index: Callable[[], int],
+        on_problem: Callable[[], None],
     ) -> None:
+        self._on_problem = on_problem
+        self._problem = ""
         self._node = node
         self._server = server
         self._watcher = watcher
@@ -95,6 +101,7 @@ class Mesh:
         self._scope = Scope("mesh")
         for name, step in (
             ("proxy", self._keep_proxy),
+            ("responses", self._watch_responses),
             ("instances", self._follow_instances),
             ("trust", self._follow_trust),
             ("certificates", self._renew),
@@ -109,6 +116,14 @@ class Mesh:
             self._changed.notify()
             if table.members != before.members:
                 self._members_changed.notify()
+
+    def advertise(self, node: Node) -> Node:
+        """The node's record, with what is wrong with the proxy."""
+        return (
+            replace(node, attributes=node.attributes | {MESH_PROBLEM: self._problem})
+            if self._problem
+            else node
+        )
 
     def keep_only(self, alloc_ids: Collection[str]) -> None:
         """Forget all other allocations."""
@@ -176,6 +191,22 @@ class Mesh:
             await self._load(force=True)
         elif self._proxy.has_ended.is_set() and self._table.members:
             raise OSError("the proxy has exited, which closed its connections; starting another")
+
+    async def _watch_responses(self) -> None:
+        if not self._table.members and not self._problem:
+            await self._members_changed.wait_past(self._members_changed.value)
+        problem = "the proxy of the service mesh does not respond"
+        # a proxy that is just being replaced misses one request
+        for _ in range(2):
+            await asyncio.sleep(_PING_S)
+            with suppress(OSError):
+                if self._table.members:
+                    await asyncio.wait_for(self._proxy.stats(), _PING_S)
+                problem = ""
+                break
+        if problem != self._problem:
+            self._problem = problem
+            self._on_problem()
 
     async def _follow_instances(self) -> None:
         seen = self._members_changed.value, self._reader.changed.value
@@ -270,8 +301,12 @@ async def _repeat(name: str, step: Callable[[], Awaitable[None]], errors: dict[s
             await step()
             failures = 0
             errors.pop(name, None)
+            note_success(f"the service mesh ({name})")
         except (EncampError, OSError) as error:
             errors[name] = str(error)
+            # without servers it fails too, which has an alert of its own
+            if not isinstance(error, (Unavailable, NotLeader, DeadlineExceeded)):
+                note_failure(f"the service mesh ({name})", error)
             failures = 1 if time.monotonic() - began_s > _RETRY_MAX_S else failures + 1
             log.log(logging.WARNING if failures == 1 else logging.DEBUG, "service mesh, %s: %s", name, error)
             await asyncio.sleep(backoff_s(failures, first_s=0.05, max_s=_RETRY_MAX_S, random_=random_))

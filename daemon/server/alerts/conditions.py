@@ -9,7 +9,7 @@ from typing import Any
 
 from daemon.health.batch import overdue_launch
 from daemon.health.deadlines import Deadlines
-from daemon.health.job_health import Assessment, reverted_deployment, stuck_launch
+from daemon.health.job_health import Assessment, failed_deployment_problem, reverted_deployment, stuck_launch
 from daemon.model.alert import Alert
 from daemon.model.enums import JobHealth, JobPhase
 from daemon.model.job import Job
@@ -19,7 +19,7 @@ from daemon.model.severity import Severity
 from daemon.model.variable import APPLY_RECORDS
 from daemon.model.wording import size
 from daemon.server.disruptions.waits import Waits
-from daemon.server.why.reasons import current_deployment
+from daemon.server.why.reasons import current_deployment, is_behind
 from daemon.state.state import State
 
 Healths = Mapping[tuple[str, str], Assessment]
@@ -52,7 +52,7 @@ def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
 
 
 def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
-    if found.severity.is_problem and found.health is not JobHealth.REVERTED:
+    if found.severity.is_problem and not _is_only_about_deployment(state, job, found):
         text = "{} has failed" if found.health is JobHealth.FAILED else f"{{}} is {found.health}"
         if found.problem:
             text += f": {found.problem}"
@@ -64,6 +64,13 @@ def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)
         yield _about(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
+
+
+def _is_only_about_deployment(state: State, job: Job, found: Assessment) -> bool:
+    """The job was reverted, or all its instances have come up just too late. The deployment's alert says so."""
+    if found.problem == failed_deployment_problem(job) and found.available == found.wanted > 0:
+        return not is_behind(job, state.alloc_outlines(*job.key))
+    return found.health is JobHealth.REVERTED
 
 
 def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:

@@ -28,6 +28,8 @@ QUIET_NS, GATHER_NS, GAP_NS = 5 * NS_PER_S, 60 * NS_PER_S, 30 * NS_PER_S
 URGENT_NS = 20 * NS_PER_S
 #: an open alert is sent again when it has become critical anew for this long, or this long after its rejection.
 RELAPSE_NS, REJECTED_NS = 60 * NS_PER_S, 120 * NS_PER_S
+#: a critical alert is sent again when it has been only a warning for this long.
+BETTER_NS = 120 * NS_PER_S
 #: limits the size of a log entry.
 CHANGES_MAX = 2000
 
@@ -94,6 +96,8 @@ class Tracker:
                 if self.alerts[id_].critical:
                     span.note_critical(now_ns, self.now_ns)
             elif is_undecided(span.alert):
+                if span.critical_last_ns >= span.last_ns:
+                    span.critical_last_ns = max(span.critical_last_ns, now_ns)
                 span.last_ns = now_ns
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
                 del self.spans[id_]
@@ -143,11 +147,14 @@ class Tracker:
 
     def _wait_again_ns(self, spec: Notifier, alert: Alert, old: Reported) -> int | None:
         """The same for a condition that the notifier has reported, and that still holds."""
-        critical_ns = self.spans[alert.id].critical_first_ns
+        span = self.spans[alert.id]
+        critical_ns = span.critical_first_ns
         if old.is_rejected:
             return old.time_ns + REJECTED_NS - self.now_ns
         if not alert.critical:
-            return None
+            # the end of an outage is news, even if something lesser is left
+            is_better = old.alert.critical and self.now_ns - span.critical_last_ns >= BETTER_NS
+            return 0 if is_better else None
         if not old.alert.critical:
             return critical_ns + spec.after_ns - self.now_ns
         if critical_ns > old.time_ns:

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy
 from daemon.health.deadlines import Deadlines
+from daemon.health.doubts import why_in_doubt
 from daemon.health.job_health import Assessment
-from daemon.health.visibility import why_unobserved
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, TaskGroup
@@ -36,7 +36,7 @@ def with_unavailable(
         node = state.node(alloc.node_id)
         if node is not None and node.held:
             continue  # the group has one line for all of them
-        if why := why_unobserved(state, alloc.node_id, group, Deadlines(now_ns)):
+        if why := why_in_doubt(state, alloc, group, Deadlines(now_ns)):
             lines.append(
                 f"{where} may not be working: {why}; see `encamp node status -verbose {alloc.node_id[:8]}`"
             )

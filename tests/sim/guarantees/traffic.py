@@ -82,13 +82,18 @@ class TrafficChecker:
         observer = self._observer
         for volume in task.volumes:
             newest = self._newest.get((proxy.name, volume), task)
-            if task.started_s >= newest.started_s or task.volumes == newest.volumes:
+            if task.volumes == newest.volumes or self._first_start_s(task) >= self._first_start_s(newest):
                 self._newest[proxy.name, volume] = task
                 continue
             since_s = newest.started_s
             during = observer.timeline.since(since_s, job_id, task.machine.name)
             message = f"{proxy.name} sends requests to {task}, although it knows of {newest}"
             observer.report(3, "route-to-superseded-volume", job_id, message, since_s=since_s, during=during)
+
+    def _first_start_s(self, task):
+        """That of its allocation: a restart on the superseded copy does not make it the newer owner."""
+        runs = self._observer.instances(task.config.job_id)
+        return min(run.started_s for run in runs if run.config.alloc_id == task.config.alloc_id)
 
     def _check_refusals(self, job_id, host, url, proxies):
         observer = self._observer

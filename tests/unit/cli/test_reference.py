@@ -18,7 +18,7 @@ from daemon.jobspec import support
 from daemon.jobspec.hcl.functions import registry
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
-from daemon.model.node import DISK_PROBLEM
+from daemon.model.node import DISK_PROBLEM, LOST_ADDRESSES, MESH_PROBLEM
 from daemon.model.vault import version_attribute
 from daemon.template.render import NAMES
 from plugins.manager import PluginManager
@@ -106,7 +106,9 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
     found = {
         each if each.startswith("node.") else f"attr.{each}" for each in found - {"unique.network.interface"}
     }
-    found |= {f"attr.{version_attribute('default')}", f"attr.{DISK_PROBLEM}"}
+    found |= {
+        f"attr.{each}" for each in (version_attribute("default"), DISK_PROBLEM, LOST_ADDRESSES, MESH_PROBLEM)
+    }
     listed = names("node-attributes")
     assert {each for each in found if not pattern(listed).fullmatch(each)} == set()
     assert {each for each in listed if "<" not in each and not each.startswith("device.")} <= found

@@ -51,9 +51,13 @@ async def health(kit):
     figures = await of_server(kit.server, jobs_max=10)
     assert [each.labels["health"] for each in figures if each.name == "encamp_job_health"] == [stub.health]
     has_alert = any(
-        each.value for each in figures if each.name == "encamp_alerts" and each.labels["kind"] == "job"
+        each.value
+        for each in figures
+        if each.name == "encamp_alerts" and each.labels["kind"] in ("job", "deployment")
     )
-    assert has_alert == (stub.health in ("failed", "blocked", "unhealthy", "degraded", "restarting"))
+    assert has_alert == (
+        stub.health in ("failed", "blocked", "unhealthy", "degraded", "restarting", "reverted")
+    )
     return stub.health
 
 
@@ -134,6 +138,18 @@ async def test_an_earlier_success_does_not_make_up_for_a_failure(kit, type_):
         await kit.report(node, *kit.live("web"), status)
         await kit.until("its end", lambda: kit.server.context.state.job("default", "web").status == "dead")
         assert await health(kit) == status
+
+
+@pytest.mark.parametrize("is_its_own", [True, False])
+async def test_an_instance_whose_address_the_node_has_lost_is_not_available(kit, is_its_own):
+    node = await kit.node()
+    await deployed(kit, node, make_job(group={"networks": (Network(dynamic_ports=(Port(label="http"),)),)}))
+    [port] = kit.live("web")[0].allocated_resources.shared.ports
+    attributes = node.attributes | {
+        "unique.network.lost-addresses": port.host_ip if is_its_own else "192.0.2.1"
+    }
+    await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(node, attributes=attributes)))
+    assert await health(kit) == ("unhealthy" if is_its_own else "healthy")
 
 
 def restarting(now_ns):

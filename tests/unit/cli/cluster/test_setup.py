@@ -126,3 +126,14 @@ def test_an_invitation_never_replaces_another_context_or_names_a_socket(tmp_path
     for url in ("http://a", "ipc:///run/x", "https://a,ipc:///run/x"):
         with pytest.raises(InvalidInput):
             contexts.add(path, "c", contexts.Invitation((url,), "z"))
+
+
+@pytest.mark.parametrize(("expiry", "warns"), [((1,), True), ((2**62,), False), ((0,), False), ((), False)])
+def test_importing_an_expired_invitation_warns(encamp, tmp_path, monkeypatch, expiry, warns):
+    """The last case is an invitation of 0.4."""
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    done = encamp(
+        "context", "import", armor(contexts.INVITATION, (["https://a:1"], "token", "", "", "", *expiry))
+    )
+    assert done.code == 0
+    assert ("has expired" in done.err) == warns

@@ -49,7 +49,7 @@ async def test_a_stale_table_is_reported_until_it_is_current_again(tmp_path, mon
     proxy, server = Proxy(), Server()
     monkeypatch.setattr(mesh, "proxy_process", lambda _: proxy)
     watcher = Mock(values=lambda _: {})
-    node = mesh.Mesh(tmp_path, Identity(node_id="n", secret_id="s"), server, watcher, lambda: 0)
+    node = mesh.Mesh(tmp_path, Identity(node_id="n", secret_id="s"), server, watcher, lambda: 0, lambda: None)
     try:
         await until(lambda: node._failures)
         assert (

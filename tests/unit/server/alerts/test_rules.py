@@ -46,10 +46,12 @@ def event(second):
             1,
             id="a slow one",
         ),
-        pytest.param(lambda t: {"critical": 500 < t < 600}, ["firing"] * 2, 1, id="it gets worse"),
+        pytest.param(
+            lambda t: {"critical": 500 < t < 600}, ["firing"] * 3, 1, id="it gets worse, then better"
+        ),
         pytest.param(lambda t: {"critical": t % 200 > 170}, ["firing"], 1, id="it is worse only for moments"),
         pytest.param(
-            lambda t: {"critical": t % 4000 > 3000}, ["firing"] * 3, 1, id="two outages in one alert"
+            lambda t: {"critical": not 500 < t < 560}, ["firing"] * 2, 1, id="two outages in one alert"
         ),
         pytest.param(event, ["event"] * 6, 1, id="an OOM kill every 5 s"),
         pytest.param(lambda t: event(t) if t == 200 else None, ["event"], 1, id="the state forgets an event"),

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from daemon.health.deadlines import Deadlines
+from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
-from daemon.model.node import Node
+from daemon.model.node import LOST_ADDRESSES, MESH_PROBLEM, Node
 from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.
@@ -13,14 +14,19 @@ AGENT_RESTART_NS = 30 * NS_PER_S
 
 
 def is_doubtful(state: State, node: Node) -> bool:
-    """Whether `why_unobserved` needs to be asked about the allocations of the node."""
+    """Whether `why_in_doubt` needs to be asked about the allocations of the node."""
     is_silent = node.is_absent or node.restart is not None or node.id in state.observations.unheard_nodes
-    return is_silent or any(driver.detected and not driver.healthy for driver in node.drivers.values())
+    is_unreachable = LOST_ADDRESSES in node.attributes or MESH_PROBLEM in node.attributes
+    return (
+        is_silent
+        or is_unreachable
+        or any(driver.detected and not driver.healthy for driver in node.drivers.values())
+    )
 
 
-def why_unobserved(state: State, node_id: str, group: TaskGroup, deadlines: Deadlines) -> str:
-    """The end of a sentence about an allocation of the group on that node; "" if its tasks are being watched."""
-    node = state.node(node_id)
+def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: Deadlines) -> str:
+    """The end of a sentence about it; "" if its tasks are being watched, and nothing keeps their clients away."""
+    node = state.node(alloc.node_id)
     if node is None:
         return "its node is gone"
     if node.is_absent or node.id in state.observations.unheard_nodes:
@@ -31,4 +37,10 @@ def why_unobserved(state: State, node_id: str, group: TaskGroup, deadlines: Dead
         driver = node.drivers.get(task.driver)
         if task.lifecycle is None and driver is not None and not driver.healthy:
             return f"driver {task.driver} is unhealthy on node {node.name}: {driver.health_description}"
+    if MESH_PROBLEM in node.attributes and group.connects:
+        return f"on node {node.name}, {node.attributes[MESH_PROBLEM]}"
+    if lost := node.attributes.get(LOST_ADDRESSES):
+        for port in (state.alloc(alloc.id) or alloc).allocated_resources.shared.ports:
+            if port.host_ip in lost.split(","):
+                return f"node {node.name} no longer has the address {port.host_ip} of its ports"
     return ""
