@@ -7,6 +7,9 @@ import os
 import threading
 from collections.abc import Mapping
 from concurrent.futures import Future
+from pathlib import Path
+
+from msgspec.structs import replace
 
 from daemon.api.diagnosis import Disk
 
@@ -19,6 +22,8 @@ class DiskProbe:
     def __init__(self) -> None:
         self._running: Future[tuple[Disk, ...]] | None = None
         self._path = ""
+        #: the innermost mount point that each path has had.
+        self._mount_points: dict[str, str] = {}
 
     async def measure(self, paths: Mapping[str, bool]) -> tuple[Disk, ...]:
         """One entry for each file system, with its first path. `paths`: whether each must exist."""
@@ -33,6 +38,7 @@ class DiskProbe:
 
     def _measure(self, paths: Mapping[str, bool], result: Future[tuple[Disk, ...]]) -> None:
         disks: dict[object, Disk] = {}
+        self._mount_points = {path: each for path, each in self._mount_points.items() if path in paths}
         for path, must_exist in paths.items():
             self._path = path
             try:
@@ -47,8 +53,19 @@ class DiskProbe:
                 total_bytes=found.f_blocks * found.f_frsize,
                 free_inodes=found.f_favail,
                 total_inodes=found.f_files,
-                problem="its file system is read-only" if must_exist and found.f_flag & os.ST_RDONLY else "",
+                problem=self._problem(path, found) if must_exist else "",
             )
             # a directory with a project quota has a size of its own
-            disks.setdefault((device, disk.total_bytes, disk.problem), disk)
+            key = device, disk.total_bytes, disk.problem
+            disks[key] = replace(disks[key], others=(*disks[key].others, path)) if key in disks else disk
         result.set_result(tuple(disks.values()))
+
+    def _problem(self, path: str, found: os.statvfs_result) -> str:
+        mount_point = os.path.realpath(path)
+        while mount_point != "/" and not os.path.ismount(mount_point):
+            mount_point = os.path.dirname(mount_point)
+        former = self._mount_points.get(path, mount_point)
+        if Path(mount_point) in Path(former).parents:
+            return f"{former} is no longer mounted"
+        self._mount_points[path] = mount_point
+        return "its file system is read-only" if found.f_flag & os.ST_RDONLY else ""

@@ -18,6 +18,8 @@ class Disk(Wire, frozen=True, kw_only=True):
     """A file system, by one of the directories that the agent uses on it. `problem`: why that cannot be used."""
 
     path: str
+    #: the other directories on it.
+    others: tuple[str, ...] = ()
     free_bytes: int = 0
     total_bytes: int = 0
     free_inodes: int = 0

@@ -162,7 +162,9 @@ class Assessor:
         """The availability of an allocation that is not terminal."""
         if self._is_absent(alloc.node_id) or alloc.client_status is ClientStatus.UNKNOWN:
             return Availability.SUSPECTED
-        if alloc.desired_transition.migrate and (node := self._state.node(alloc.node_id)) is not None:
+        # until its stop is carried out, it still serves
+        is_marked = alloc.desired_transition.migrate and self._purpose is not Purpose.HEALTH
+        if is_marked and (node := self._state.node(alloc.node_id)) is not None:
             is_past_deadline = node.drain_strategy is None and not node.ready
             if is_past_deadline or alloc.desired_transition.is_order:
                 return Availability.STOPPING

@@ -11,20 +11,18 @@ from dataclasses import dataclass, field
 from daemon.health.availability import Assessor, Purpose, slowest_rules
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
+from daemon.health.transitions import Transitions, has_broken_down
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import stays_complete
 from daemon.model.disruption import Availability
-from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType, TaskStateName
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.model.summary import GroupSummary
-from daemon.model.tasks import MISSING_INPUT
 from daemon.state.state import State
 
-#: how long the tasks of a replacement may be kept from starting, where nothing suggests that this will end.
-_STALL_NS = 20 * NS_PER_S
 _RECHECK_NS = NS_PER_S
 
 
@@ -57,6 +55,7 @@ class GroupCensus:
         self._job = job
         self._group = group
         self._deadlines = deadlines
+        self._transitions = Transitions(state, group, deadlines)
         self._is_system = job.type is JobType.SYSTEM
         self._counters = state.summary(*job.key).summary.get(group.name) or GroupSummary()
         self._start_limit_ns = slowest_rules(group).healthy_deadline_ns
@@ -96,7 +95,7 @@ class GroupCensus:
         vacant = max(0, census.wanted - len(live))
         planned = min(planned, vacant)
         census.unplaced = max(0, census.unplaced - planned - sum(map(self._has_time_to_move, live)))
-        unexplained = vacant - planned - max(census.unplaced, sum(map(_has_broken_down, vacated)))
+        unexplained = vacant - planned - max(census.unplaced, sum(map(has_broken_down, vacated)))
         if unexplained > 0 and self._awaits_scheduler(vacated):
             planned += unexplained
         census.expected += planned
@@ -129,46 +128,14 @@ class GroupCensus:
             self._deadlines.check_again_in(_RECHECK_NS)
             if alloc.overlaps in live_ids:
                 continue  # it fills no gap, so it must not make up for another instance that fails
-            if self._is_planned(alloc, status, is_group_down=not census.available):
+            if status is Availability.STOPPING:
+                is_planned = self._transitions.is_planned_stop(alloc)
+            else:
+                is_planned = self._transitions.is_planned_start(alloc, is_group_down=not census.available)
+            if is_planned:
                 census.expected += 1
             else:
                 census.failing.append(alloc)
-
-    def _is_planned(self, alloc: Allocation, status: Availability, *, is_group_down: bool) -> bool:
-        names = (task.name for task in self._group.tasks if task.lifecycle is None)
-        tasks = [alloc.task_states[name] for name in names if name in alloc.task_states]
-        if status is Availability.STOPPING:
-            is_granted = alloc.id in self._state.grants(self._job.key) and not any(
-                task.is_stopping for task in tasks
-            )
-            is_requested = alloc.desired_transition.migrate or any(
-                task.was_asked_to_restart for task in tasks
-            )
-            return is_granted or (is_requested and not self._is_slow_to_stop(alloc))
-        if restarted := [task for task in tasks if task.restarts]:
-            return all(task.was_asked_to_restart for task in restarted) and not self._lacks_input(alloc)
-        if not alloc.previous_allocation:
-            return True
-        previous = self._state.alloc(alloc.previous_allocation)
-        if (previous is not None and _has_broken_down(previous)) or self._lacks_input(alloc):
-            return False
-        # `alloc stop` is an order, and no deployment or drain watches over its replacement
-        is_ordered = previous is not None and previous.desired_transition.is_order
-        if is_ordered and is_group_down and not any(task.started_at_ns for task in tasks):
-            return not self._deadlines.has_passed(alloc.create_time_ns + _STALL_NS)
-        return True
-
-    def _lacks_input(self, alloc: Allocation) -> bool:
-        """Whether a template keeps waiting for something, such as a variable that was purged."""
-        waiting = (task for task in alloc.task_states.values() if task.state is TaskStateName.PENDING)
-        return any(
-            event.message.startswith(MISSING_INPUT) and self._deadlines.has_passed(event.time_ns + _STALL_NS)
-            for task in waiting
-            for event in task.events[-1:]
-        )
-
-    def _is_slow_to_stop(self, alloc: Allocation) -> bool:
-        return self._deadlines.has_passed(alloc.modify_time_ns + self._group.stop_limit_ns)
 
     def _has_time_to_move(self, alloc: Allocation) -> bool:
         """It keeps serving while its drain or restart finds no room for it."""
@@ -215,10 +182,10 @@ class GroupCensus:
 
     def _is_planned_gap(self, alloc: Allocation) -> bool:
         """Whether its replacement waits for its end, or for the volume operation that has stopped it."""
-        if _has_broken_down(alloc) or why_in_doubt(self._state, alloc, self._group, self._deadlines):
+        if has_broken_down(alloc) or why_in_doubt(self._state, alloc, self._group, self._deadlines):
             return False
         if not alloc.client_terminal:
-            return not self._is_slow_to_stop(alloc)
+            return not self._transitions.is_slow_to_stop(alloc)
         if not waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns):
             return False
         self._deadlines.check_again_in(_RECHECK_NS)
@@ -241,9 +208,3 @@ class GroupCensus:
 
     def _whole(self, outline: Allocation) -> Allocation:
         return self._state.alloc(outline.id) or outline
-
-
-def _has_broken_down(alloc: Allocation) -> bool:
-    """Whether an allocation has ended, or was replaced, without anybody having planned that."""
-    failures = (ClientStatus.FAILED, ClientStatus.LOST, ClientStatus.UNKNOWN)
-    return alloc.client_status in failures or bool(alloc.preempted_by_allocation)

@@ -288,10 +288,10 @@ def _disks(facts: Facts) -> _Found:
             )
         for position, disk in enumerate(each.said.disks):
             if position or each.name not in full:
-                yield from _disk(each.name, disk, is_space_checked=not position)
+                yield from disk_findings(each.name, disk, is_space_checked=not position)
 
 
-def _disk(name: str, disk: Disk, *, is_space_checked: bool) -> _Found:
+def disk_findings(name: str, disk: Disk, *, is_space_checked: bool) -> _Found:
     """A volume may have a small file system of its own, so the limits are shares."""
     free, total = disk.free_bytes, disk.total_bytes
     path = shlex.quote(disk.path)
@@ -500,14 +500,22 @@ def _drivers(facts: Facts) -> _Found:
 
 
 def _routes(facts: Facts) -> _Found:
-    if broken := [each.id for each in facts.routes if each.problems]:
+    alerts = {each.id for each in facts.alerts or ()}
+    # a job that was scaled to 0, or whose only instance is being replaced, leaves its route empty without an alert
+    empty = {
+        each.id
+        for each in facts.routes
+        if facts.alerts is not None and not (each.instances or each.redirect_to) and len(each.problems) == 1
+        if f"route/{each.id}/unavailable" not in alerts
+    }
+    if broken := [each.id for each in facts.routes if each.problems and each.id not in empty]:
         yield (
             "warning",
             f"problems with {_names(broken)}",
             f"`encamp route status {broken[0]}` explains them.",
         )
-    elif pending := [each.id for each in facts.routes if each.status == "pending"]:
-        yield "note", f"not ready yet: {_names(pending)}", f"See `encamp route status {pending[0]}`."
+    elif pending := [each.id for each in facts.routes if each.status == "pending" or each.id in empty]:
+        yield "note", f"not ready: {_names(pending)}", f"See `encamp route status {pending[0]}`."
     elif facts.routes:
         yield "ok", f"{many(len(facts.routes), 'route')} without a problem", ""
 

@@ -145,9 +145,8 @@ def _censuses(state: State, job: Job, deadlines: Deadlines, trusts_counters: boo
     if is_system(job) and first is not None and not any(each.wanted for each in groups.values()):
         # a single group may match no node, but a job that runs nowhere is of no use
         is_late = deadlines.has_passed(job.submit_time_ns + slowest_rules(first).healthy_deadline_ns)
-        has_run = any(
-            alloc.client_status is not ClientStatus.COMPLETE for each in allocs.values() for alloc in each
-        )
+        is_evaluated = all(each.terminal for each in state.evals_by_job(*job.key))
+        has_run = is_evaluated and any(allocs.values())
         groups[first.name] = Census(wanted=1, expected=0 if is_late or has_run else 1)
     return groups
 

@@ -75,6 +75,11 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return False
 
     @property
+    def last_check_event(self) -> str:
+        """The type of the newest event about a check, or ""."""
+        return next((event.type for event in reversed(self.events) if event.type in CHECK_EVENTS), "")
+
+    @property
     def policy_restarts(self) -> int:
         """How often the restart policy has restarted the task. All restarts count when no event says otherwise."""
         details = (each.details for each in reversed(self.events) if each.type == EventType.RESTARTING)

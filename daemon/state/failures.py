@@ -11,7 +11,16 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS, Cause, Failure, JobFailures
-from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK, REQUESTED, START_FAILURES, STDERR, EventType, TaskEvent
+from daemon.model.tasks import (
+    CHECK_EVENTS,
+    CHILD_OOM,
+    MEMORY_PEAK,
+    REQUESTED,
+    START_FAILURES,
+    STDERR,
+    EventType,
+    TaskEvent,
+)
 from daemon.state.allocs.task_packing import mentions_failure, unpack_states
 from daemon.state.tables import Tables
 
@@ -20,6 +29,7 @@ _MESSAGE_CHARS, _OUTPUT_CHARS = 400, 2000
 _INSTANCES_KEPT, _RECENT_KEPT = 10, 3
 #: failures of an instance that are closer together count once, such as a failed check and the restart that follows it.
 _SAME_FAILURE_NS = 10 * NS_PER_S
+_RECENT_SINCE = JobFailures.newer["recent"]
 _RECENT_NS = 1800 * NS_PER_S
 
 
@@ -30,7 +40,10 @@ def with_failures(
     found: list[Failure] = []
     if after.client_status == ClientStatus.LOST != before.client_status and not before.terminal:
         found.append(Failure(cause="lost", message="its node went down", last_ns=day_ns))
-    elif states and (after.client_status == ClientStatus.FAILED or mentions_failure(states)):
+    elif states and (
+        after.client_status == ClientStatus.FAILED
+        or mentions_failure(states, of_checks=_reads_checks(tables))
+    ):
         found += _of_tasks(tables, after, states)
     if not found or (job := tables.jobs.get((after.namespace, after.job_id))) is None:
         return None
@@ -56,12 +69,17 @@ def with_failures(
         kept = _counted(kept, replace(each, first_ns=at_ns, last_ns=at_ns, modify_index=index, **where))
     recent = row.recent if row is not None else ()
     is_service = job.type in (JobType.SERVICE, JobType.SYSTEM)
-    if is_service and found[0].cause != "lost" and tables.feature_level >= JobFailures.newer["recent"]:
+    if is_service and found[0].cause != "lost" and tables.feature_level >= _RECENT_SINCE:
         instance = f"{after.name} on {after.node_name}" if job.type is JobType.SYSTEM else after.name
         recent = _with_recent(recent, instance, tables.time_ns)
     return JobFailures(
         namespace=top.namespace, job_id=top.id, failures=kept, modify_index=index, recent=recent
     )
+
+
+def _reads_checks(tables: Tables) -> bool:
+    """Older servers ignore the events of checks, and all servers must derive the same history."""
+    return tables.feature_level >= _RECENT_SINCE
 
 
 def _with_recent(
@@ -96,13 +114,16 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
     """The failures among the events that the stored task states lack."""
     stored, day_ns = unpack_states(tables.allocs.packed_states(alloc.id)), tables.calendar.day_ns
     for name, state in unpack_states(states).items():
-        known = _known(stored[name].events, state.events) if name in stored else set()
+        before = stored[name].events if name in stored else ()
+        known = (
+            _known_by_kind(before, state.events) if _reads_checks(tables) else _known(before, state.events)
+        )
         begin = 0
         for at, event in enumerate(state.events):
             is_new_check_failure = (
                 event.type == EventType.CHECK_FAILING and (event.type, event.time_ns) not in known
             )
-            if is_new_check_failure and tables.feature_level >= JobFailures.newer["recent"]:
+            if is_new_check_failure and _reads_checks(tables):
                 message = event.lines[0][:_MESSAGE_CHARS]
                 yield Failure(cause="check", message=message, last_ns=day_ns(event.time_ns), task=name)
             is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES
@@ -132,6 +153,16 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
                 memory_limit_bytes=min(limit, 2**62),
                 output=event.details.get(STDERR, "")[-_OUTPUT_CHARS:],
             )
+
+
+def _known_by_kind(stored: Sequence[TaskEvent], reported: Sequence[TaskEvent]) -> set[tuple[str, int]]:
+    """A node drops the oldest event of a check, or the oldest other one, so only each kind is a continuous series."""
+    known = set()
+    for is_check in (False, True):
+        old = [each for each in stored if (each.type in CHECK_EVENTS) == is_check]
+        new = [each for each in reported if (each.type in CHECK_EVENTS) == is_check]
+        known |= _known(old, new)
+    return known
 
 
 def _known(stored: Sequence[TaskEvent], reported: Sequence[TaskEvent]) -> set[tuple[str, int]]:

@@ -259,6 +259,89 @@ async def test_a_failed_service_stays_failed_after_garbage_collection(user):
     await on_call.is_told(JOB, "has failed(.|\n)*exited with code 1")
 
 
+@thorough
+@story(SINGLE)
+async def test_a_deployment_that_waits_for_a_dependency_beside_serving_instances(user):
+    on_call = await OnCall.begin(user)
+    await user.deploy(user.app, depends_on="absent")
+    await on_call.hears_nothing(590)
+    await user.until(lambda: on_call.firing, 100)
+    assert "absent" in str(on_call.firing[f"{JOB}/waiting"]["details"])
+
+
+async def restart_allocation(user):
+    operation = api.OPERATIONS["Allocations.Restart"]
+    await user.call(operation, operation.request(id=user.tasks[0].config.alloc_id))
+
+
+async def restart_job(user):
+    await user.call(api.JOB_RESTART, api.JobRestartRequest(job_id="shop"))
+
+
+async def rolling_update(user):
+    await user.deploy(user.app)
+
+
+@thorough
+@pytest.mark.parametrize("remedy", [restart_allocation, restart_job, stop_allocation, drain, rolling_update])
+@story(SINGLE)
+async def test_planned_work_does_not_excuse_an_outage_that_began_before_it(user, remedy):
+    on_call = await OnCall.begin(user)
+    user.observer.on_sample.clear()
+    user.world.on_stop_signal.clear()
+    user.world.broken_paths.add("/health")
+    for _ in range(2):
+        await asyncio.sleep(25)
+        await remedy(user)
+    await on_call.is_told(JOB, "0 of 1", within_s=30, severity="critical")
+
+
+@thorough
+@pytest.mark.parametrize("order", [restart_allocation, stop_allocation])
+@story(SINGLE)
+async def test_the_only_instance_does_not_come_up_as_it_did_before(user, order):
+    on_call = await OnCall.begin(user)
+    before = user.tasks
+    await order(user)
+    await user.until(lambda: user.tasks and user.tasks != before)
+    user.tasks[0].hang()
+    await on_call.is_told(JOB, "0 of 1", within_s=110, severity="critical")
+
+
+@thorough
+@story(dataclasses.replace(SINGLE, start_s=30))
+async def test_an_instance_that_is_restarted_faster_than_it_starts(user):
+    on_call = await OnCall.begin(user)
+    for _ in range(6):
+        await restart_allocation(user)
+        await asyncio.sleep(19)
+    await on_call.is_told(JOB, "0 of 1", within_s=1, severity="critical")
+
+
+@thorough
+@story(SINGLE)
+async def test_an_instance_whose_ordered_stop_has_to_wait_still_counts(user):
+    await user.run_job(service_job(Application("front", 1, start_s=0, depends_on="shop")))
+    await asyncio.sleep(20)
+    await user.hang(*user.tasks)
+    [front] = user.observer.running("front")
+    await user.call(api.ALLOC_STOP, api.AllocStopRequest(id=front.config.alloc_id))
+    await asyncio.sleep(150)
+    assert front.responds
+    assert "job/default/front" not in await user.alert_ids()
+
+
+@thorough
+@story(SINGLE)
+async def test_a_system_job_that_loses_its_last_node(user):
+    on_call = await OnCall.begin(user)
+    job = with_group(as_system_job(service_job(Application("agent", 1, 0, deadline_s=300))), services=())
+    await user.run_job(job)
+    await asyncio.sleep(20)
+    await user.run_job(replace(job, datacenters=("typo",)))
+    await on_call.is_told("job/default/agent", "node", severity="critical")
+
+
 # ---- batch work ----
 
 
@@ -356,14 +439,19 @@ async def test_a_lost_quorum_is_reported_when_it_returns(user, servers):
     await asyncio.sleep(130)
     for server in user.cluster.servers[:servers]:
         user.cluster.faults.boot(server)
-    await on_call.is_told("cluster/quorum", "no quorum for up to 2m", within_s=60)
+    await on_call.is_told("cluster/quorum", "no quorum.* for up to 2m", within_s=60)
+
+
+@thorough
+@story(SINGLE)
+async def test_the_only_server_reports_its_full_disk_although_it_can_queue_no_message(user):
+    on_call = await OnCall.begin(user)
+    await asyncio.sleep(5)
+    user.cluster.servers[0].machine.disk_is_full = True
+    await on_call.is_told("cluster/alerts", "cannot write to its log")
 
 
 # ---- harmless events ----
-
-
-async def rolling_update(user):
-    await user.deploy(user.app)
 
 
 async def slow_start(user):

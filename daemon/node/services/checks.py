@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -63,6 +64,15 @@ class _CheckState:
     good_since_ns: int = 0
 
 
+class CheckChange(NamedTuple):
+    """`task`: "" for a check of the group. `is_first`: the check has had no result since its task started."""
+
+    task: str
+    status: Health
+    text: str
+    is_first: bool
+
+
 class Checks:
     """The running checks of one allocation."""
 
@@ -70,8 +80,8 @@ class Checks:
         """`before`: the statuses that an earlier agent has stored."""
         self._before = dict(before)
         self._states: dict[str, _CheckState] = {}
-        #: the changes of status that the owner has yet to take, each with a description.
-        self.changes: list[tuple[ServiceCheck, Health, str]] = []
+        #: the changes of status that the owner has yet to take.
+        self.changes: list[CheckChange] = []
 
     def set_checks(self, checks: Iterable[ServiceCheck], now_ns: int, listed: Collection[str] = ()) -> None:
         """Run exactly these checks from now on. `listed`: ids of the checks whose instances are listed already."""
@@ -102,8 +112,8 @@ class Checks:
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
         needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing
         if status != state.status and state.streak >= needed:
-            if state.status not in (Health.PENDING, Health.UNCHECKED):
-                self.changes.append((state.spec, status, _describe(state)))
+            is_first = state.status in (Health.PENDING, Health.UNCHECKED)
+            self.changes.append(CheckChange(state.spec.task, status, _describe(state), is_first))
             state.status = status
             if not check.may_fail:
                 state.good_since_ns = (state.good_since_ns or now_ns) if _is_good(check, status) else 0

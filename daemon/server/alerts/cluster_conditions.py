@@ -9,14 +9,14 @@ from typing import Any
 
 from daemon.api.login import AUTH_METHODS
 from daemon.api.node_list import node_stub
-from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, problems
+from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, disk_findings, problems
 from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.node import Node
 from daemon.model.server import ServerHealth
-from daemon.model.volume import UNAVAILABLE, Step
+from daemon.model.volume import UNAVAILABLE, DynamicVolume, Step
 from daemon.model.wording import iso, span
 from daemon.server.login.bindings import may_have_issued
 from daemon.state.state import State
@@ -120,7 +120,7 @@ def of_quorum(state: State) -> Iterator[Alert]:
         began_ns, ended_ns = row.outage_end_ns - row.outage_ns, row.outage_end_ns
         yield Alert(
             id="cluster/quorum",
-            summary=f"the cluster had no quorum for up to {span(row.outage_ns / NS_PER_S)}, and has one again",
+            summary=f"the cluster had no quorum, or could not write, for up to {span(row.outage_ns / NS_PER_S)}",
             status="event",
             critical=True,
             event_ns=ended_ns,
@@ -159,6 +159,28 @@ def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
         yield from _found(id_, check, facts, node_id=node_id)
 
 
+def of_volume_disks(state: State, agent: Examined, node_id: str) -> Iterator[Alert]:
+    """Tells the owners of volumes of a disk that is full or gone. They may not see the alert of its node."""
+    for disk in agent.said.disks:
+        if not any(
+            level == "critical" for level, _, _ in disk_findings(agent.name, disk, is_space_checked=False)
+        ):
+            continue
+        for volume in state.table("volumes").values():
+            if volume.node_id == node_id and volume.host_path in (disk.path, *disk.others):
+                yield Alert(
+                    id=_volume_id(volume),
+                    summary=f"the volume {volume.name} on {agent.name}: {disk.problem or 'its disk is full'}",
+                    critical=True,
+                    namespace=volume.namespace,
+                    details=(f"See `encamp volume status -namespace {volume.namespace} {volume.id[:8]}`.",),
+                )
+
+
+def _volume_id(volume: DynamicVolume) -> str:
+    return f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
+
+
 def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
     """An agent that sends heartbeats, but does not say how it is."""
     return _found(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
@@ -169,7 +191,7 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
     for volume in state.table("volumes").values():
         if volume.copy_of:
             continue
-        id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
+        id_ = _volume_id(volume)
         operation = volume.operation
         if volume.state == UNAVAILABLE:
             yield from _found(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)

@@ -7,11 +7,12 @@ import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from daemon.health.batch import overdue_launch
+from daemon.health.batch import START_NS, overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, failed_deployment_problem, reverted_deployment, stuck_launch
 from daemon.model.alert import Alert
-from daemon.model.enums import JobHealth, JobPhase
+from daemon.model.deployment import Deployment
+from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
 from daemon.model.launch import Launches
@@ -32,6 +33,8 @@ def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
             job = state.job(*key)
             if job is not None and not is_parent(job):
                 yield from _of_job(state, job, found)
+        elif found.phase is JobPhase.DEPLOYING and _has_waited_long(state.latest_deployment(*key), now_ns):
+            yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
     for row in state.table("launches").values():
         if (job := state.job(row.namespace, row.job_id)) is not None and is_parent(job) and not job.stop:
             yield from _of_launches(state, job, row, now_ns)
@@ -48,6 +51,16 @@ def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
         namespace=namespace,
         job_id=id_,
         **fields,
+    )
+
+
+def _has_waited_long(deployment: Deployment | None, now_ns: int) -> bool:
+    """A group that waits for `depends_on` has no deadline that would fail its deployment."""
+    if deployment is None or deployment.status is not DeploymentStatus.RUNNING or deployment.is_promotable:
+        return False
+    waiting = (group for group in deployment.task_groups.values() if group.waiting)
+    return any(
+        now_ns > deployment.modify_time_ns + max(group.progress_deadline_ns, START_NS) for group in waiting
     )
 
 
@@ -127,11 +140,12 @@ def _oom_kills(state: State) -> Iterator[Alert]:
 
 def of_apply_set(namespace: str, path: str, error: str) -> Alert:
     """`path`: that of the set's record. The details quote it, so they are only for those who may read it."""
-    cause = re.sub(r"://[^/\s]*@", "://", error)
+    first, *rest = re.sub(r"://[^/\s]*@", "://", error).splitlines()
+    # the lines after the first mistake quote the files
+    cause = f"{first} {rest[0].strip()}" if first.endswith(":") and rest else first
     return Alert(
         id=f"deployment/{namespace}/{path}",
         summary=f"`apply -watch` cannot apply the newest commit of the set {path.removeprefix(APPLY_RECORDS)}",
         namespace=namespace,
-        # further lines quote the files
-        details=(cause.splitlines()[0], f"See `encamp var get -namespace {namespace} {shlex.quote(path)}`."),
+        details=(cause, f"See `encamp var get -namespace {namespace} {shlex.quote(path)}`."),
     )

@@ -17,7 +17,8 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import Message, Reported, StoredNotifier, check_secrets
+from daemon.model.alert import OUTAGE_NS, Alert, Message, Reported, StoredNotifier, check_secrets
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.scopes import DEFAULT
 from daemon.notify.outcome import PARTIAL, QUOTE, Outcome, is_final
@@ -28,12 +29,15 @@ from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 from daemon.state.commands import NotifierAttempt
+from plugins.loops import failing_loops
 
 log = logging.getLogger("encamp.alerts")
 
 HEARTBEAT_S = 60.0
 RETRY_S, RETRY_MAX_S = 5.0, 120.0
 _PROCESSES_MAX = 8
+#: heartbeats stop when a message has been failing for this long.
+_STUCK_NS = 600 * NS_PER_S
 
 
 def _differ(problem: str, recorded: str) -> bool:
@@ -135,13 +139,43 @@ class Deliveries(Controller):
         return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
 
     async def _keep_beating(self, name: str) -> None:
-        mono_s = self._context.clock.mono_s
+        """A heartbeat says that alerts can arrive, so it is left out while they cannot."""
+        clock = self._context.clock
+        began_ns = clock.now_ns()
+        has_warned = False
         while row := self._context.state.table("notifiers").get(name):
-            next_s = mono_s() + HEARTBEAT_S
-            error = await self.beat(row)
-            if _differ(error, row.heartbeat_error):
-                await self._record(name, "", error)
-            await asyncio.sleep(next_s - mono_s())
+            next_s = clock.mono_s() + HEARTBEAT_S
+            if obstacle := self._obstacle(began_ns):
+                has_warned = has_warned or await self._warn_past_queue(row, obstacle)
+            elif not (row.error and row.queue and clock.wall_ns() > row.queue[0].time_ns + _STUCK_NS):
+                has_warned = False
+                error = await self.beat(row)
+                if _differ(error, row.heartbeat_error):
+                    await self._record(name, "", error)
+            await asyncio.sleep(next_s - clock.mono_s())
+
+    def _obstacle(self, began_ns: int) -> str:
+        """Why no message gets into the queues, or ""."""
+        if error := failing_loops().get("alerts"):
+            return f"the leader keeps failing with {error}"
+        uptime = self._context.state.table("uptime").get("")
+        if uptime is not None and self._context.clock.now_ns() > max(began_ns, uptime.alive_ns) + OUTAGE_NS:
+            return "the leader cannot write to its log; its disk may be full"
+        return ""
+
+    async def _warn_past_queue(self, row: StoredNotifier, obstacle: str) -> bool:
+        """Returns whether that is done."""
+        day_ns = self._context.clock.wall_ns()
+        alert = Alert(
+            id="cluster/alerts",
+            summary=f"no alerts can be sent: {obstacle}",
+            status="event",
+            critical=True,
+            event_ns=day_ns,
+            details=("See `encamp cluster status` and `encamp alerts`.",),
+        )
+        message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
+        return not row.spec.wants(alert) or is_final(await self.deliver(row, message))
 
     async def _record(self, name: str, message_id: str, error: str) -> None:
         """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""

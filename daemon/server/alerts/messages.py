@@ -16,9 +16,9 @@ from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
 from daemon.model.wording import iso, many
 from daemon.state.state import State
 
-#: alerts of one kind and status that a message lists, and jobs that it explains.
+#: alerts of one kind and status that a message lists, and jobs that it explains in more than a few lines.
 _LISTED, _EXPLAINED = 20, 5
-_LINES, _LINE_LENGTH = 10, 400
+_LINES, _FEW_LINES, _LINE_LENGTH = 10, 2, 400
 
 
 def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:
@@ -28,17 +28,19 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
     listed = []
     explained: set[tuple[str, str]] = set()
     seen: Counter[tuple[str, str]] = Counter()
-    for alert in sorted(alerts, key=lambda each: each.status == "resolved"):
+    for alert in sorted(alerts, key=lambda each: (each.status == "resolved", not each.critical)):
         seen[alert.kind, alert.status] += 1
         if seen[alert.kind, alert.status] > _LISTED:
             continue
         lines, job = alert.details, state.job(alert.namespace, alert.launch_id or alert.job_id)
         if alert.status == "resolved":
             lines = _unrepaired(state, alert)
-        elif job is not None and not lines and job.key not in explained and len(explained) < _EXPLAINED:
+        elif job is not None and not lines and job.key not in explained and len(explained) < _LISTED:
             explained.add(job.key)
             answer = why(state, job, now_ns, quotes=False)
             lines = (answer.headline, *(line for group in answer.groups for line in group.lines))
+            if len(explained) > _EXPLAINED:
+                lines = lines[:_FEW_LINES]
             if alert.kind == "job" and answer.failures:
                 lines = (
                     *lines[: _LINES - 1],

@@ -153,7 +153,7 @@ class Acl:
                 rights = self._keep(key, Rights(everywhere, filter(None, [acl.policies.get(ANONYMOUS)])))
         elif self._context.has_acls and (token := acl.tokens.with_hash(hash_of(secret))) is not None:
             call.bearer = Bearer("token", token.accessor_id, token.name)
-            if token.expiration_time_ns:
+            if token.expiration_time_ns > self._context.clock.wall_ns():
                 self.token_use[token.accessor_id] = self._context.clock.wall_ns()
             if token.is_expired(self._context.clock.wall_ns()):
                 refuse(

@@ -70,7 +70,10 @@ def route_failure(route_id: str, reports: Sequence[IngressReport]) -> RouteFailu
     if not any(route_id in each.error_rates and each.error_rates[route_id].is_failing for each in reports):
         return None
     share = error_share(route_id, reports)
-    return RouteFailure(f"{share:.0%} of the requests for {route_id} fail", share >= _TOTAL_SHARE)
+    # without its age, which would make each report a change
+    errors = (each.errors[route_id].split(" ago, ", 1)[-1] for each in reports if route_id in each.errors)
+    cause = next(errors, "the instances respond with a 5xx status")
+    return RouteFailure(f"{share:.0%} of the requests for {route_id} fail ({cause})", share >= _TOTAL_SHARE)
 
 
 def _version(value: Any) -> str:
@@ -167,9 +170,13 @@ class RouteController(Controller):
             if (failure := route_failure(id_, reports)) is not None:
                 known = failures.get((claim.namespace, claim.job_id))
                 failures[claim.namespace, claim.job_id] = known if known and known.is_total else failure
+        for id_, problem in self.problems.items():
+            claim = self.backends[id_].claim
+            refusal = RouteFailure(f"route {id_} refuses all requests: {problem}", is_total=False)
+            failures.setdefault((claim.namespace, claim.job_id), refusal)
         if failures != state.observations.route_failures:
             state.observations = state.observations._replace(route_failures=failures)
-        return _FAILING_S if failures else None
+        return _FAILING_S if failing else None
 
     def refresh(self) -> None:
         """Bring the attributes up to date. Raises: EncampError, if secrets cannot be decrypted."""

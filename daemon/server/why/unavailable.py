@@ -56,9 +56,9 @@ def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:
     for name, task in alloc.task_states.items():
         spec = group.task(name)
         lifecycle = spec.lifecycle if spec is not None else None
-        is_prestart = lifecycle is not None and lifecycle.hook == "prestart" and not lifecycle.sidecar
-        if is_prestart and task.state is TaskStateName.RUNNING:
-            return f"its prestart task {name!r} has not ended; see `encamp alloc logs {short} {name}`"
+        must_end = lifecycle is not None and lifecycle.hook != "poststart" and not lifecycle.sidecar
+        if lifecycle is not None and must_end and task.state is TaskStateName.RUNNING:
+            return f"its {lifecycle.hook} task {name!r} has not ended; see `encamp alloc logs {short} {name}`"
         if task.state is TaskStateName.PENDING and task.events and task.events[-1].type in WAITS:
             return f"task {name!r} is waiting: {task.events[-1].lines[0]}"
         if task.is_stopping:

@@ -91,10 +91,15 @@ def mentions_restart(data: bytes) -> bool:
     return len(data) > _RESTART_BYTES_MIN and _RESTART in _inflated(data)
 
 
-def mentions_failure(data: bytes) -> bool:
-    """False when no restart policy and no limit has acted on any task, and no check has failed."""
+def mentions_failure(data: bytes, *, of_checks: bool = False) -> bool:
+    """False when no restart policy and no limit has acted on any task, and, with `of_checks`, no check has failed."""
     text = _inflated(data) if len(data) > _RESTART_BYTES_MIN else b""
-    return _RESTARTING in text or _MAX_RUN in text or _CHILD_OOM in text or _CHECK_FAILING in text
+    return (
+        _RESTARTING in text
+        or _MAX_RUN in text
+        or _CHILD_OOM in text
+        or (of_checks and _CHECK_FAILING in text)
+    )
 
 
 def _inflated(data: bytes) -> bytes:

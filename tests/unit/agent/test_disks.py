@@ -29,3 +29,11 @@ async def test_a_mount_that_hangs_is_named_and_takes_only_one_thread(tmp_path, m
     released.set()
     thread.join()
     assert [disk.problem for [disk] in found] == ["its file system does not respond"] * 3
+
+
+async def test_a_disk_that_was_unmounted_is_a_problem_until_it_is_back(tmp_path, monkeypatch):
+    probe, path = disks.DiskProbe(), str(tmp_path.resolve())
+    for mounts, problem in ({path}, ""), (set(), f"{path} is no longer mounted"), ({path}, ""):
+        monkeypatch.setattr(os.path, "ismount", mounts.__contains__)
+        [disk] = await probe.measure({path: True})
+        assert disk.problem == problem

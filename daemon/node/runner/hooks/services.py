@@ -22,7 +22,7 @@ from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.records import AllocPhase, Phase
 from daemon.node.runner.specs import AllocSpec, Role
 from daemon.node.runner.taskconfig import Placed
-from daemon.node.services.checks import Checks
+from daemon.node.services.checks import CheckChange, Checks
 from daemon.node.services.connections import routed_listeners
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import (
@@ -177,16 +177,22 @@ class ServiceHook:
         """Record the result of a check, and restart tasks if `check_restart` says so."""
         failure = self.checks.record(check_id, result, self._deps.now_ns())
         while self.checks.changes:
-            self._note_change(*self.checks.changes.pop(0))
+            self._note_change(self.checks.changes.pop(0))
         self._report()
         if failure is not None:
             self._post(failure)
 
-    def _note_change(self, check: ServiceCheck, status: Health, text: str) -> None:
+    def _note_change(self, change: CheckChange) -> None:
         """Add an event to the check's task. That of a group's check goes to its first main task."""
         main = (name for name, task in self._core.tasks.items() if task.spec.role == Role.MAIN)
-        if name := check.task or next(main, ""):
-            event = task_events.note(_CHECK_EVENTS[status], self._deps.now_ns(), text)
+        name = change.task or next(main, "")
+        if not name:
+            return
+        # a first result is news only if it ends a failure, because many programs fail it while they start
+        last = self._core.tasks[name].record.state.last_check_event
+        had_failed = last == EventType.CHECK_FAILING or (not last and self._core.record.healthy is False)
+        if not change.is_first or (had_failed and change.status is not Health.FAILING):
+            event = task_events.note(_CHECK_EVENTS[change.status], self._deps.now_ns(), change.text)
             self._post(i.ForTask(task=name, input=i.Note(event=event)))
 
     def _report(self) -> None:

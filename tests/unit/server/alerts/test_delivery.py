@@ -124,3 +124,14 @@ async def test_the_response_of_a_url_from_a_variable_is_not_listed(kit, helper):
     helper.failure = Outcome(f"status 403{QUOTE}private")
     await block(kit, "web")
     assert (await status(kit)).problem == "status 403"
+
+
+async def test_heartbeats_stop_while_messages_do_not_arrive(kit, helper):
+    await notifier(kit, after_ns=0, heartbeat_url="http://127.0.0.1/beat")
+    helper.failure = Outcome("status 403")
+    await block(kit, "web")
+    assert any("payload" not in each for each in helper.orders)
+    await asyncio.sleep(600)
+    helper.orders.clear()
+    await asyncio.sleep(200)
+    assert {"payload" in each for each in helper.orders} == {True}

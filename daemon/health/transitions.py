@@ -1,0 +1,131 @@
+"""Decides whether planned work explains an instance that is stopping or starting. Pure.
+
+Theory: planned work never excuses what was broken before it, or restarting a failing service again and again would
+hide its outage.
+"""
+
+from __future__ import annotations
+
+from math import inf
+
+from daemon.health.availability import slowest_rules
+from daemon.health.deadlines import Deadlines
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus, TaskStateName
+from daemon.model.job import TaskGroup
+from daemon.model.tasks import MISSING_INPUT, EventType, TaskState
+from daemon.state.state import State
+
+#: how long the tasks of a replacement may be kept from starting, where nothing suggests that this will end.
+_STALL_NS = 20 * NS_PER_S
+#: how many predecessors are searched for one that has served or failed.
+_CHAIN_MAX = 5
+
+
+def has_broken_down(alloc: Allocation) -> bool:
+    """Whether an allocation that has ended, or was replaced, had failed by then."""
+    if alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST, ClientStatus.UNKNOWN):
+        return True
+    return bool(alloc.preempted_by_allocation) or _was_failing(alloc)
+
+
+def _was_failing(alloc: Allocation) -> bool:
+    """By the last changes of its checks. If they have had none, it may have missed its `healthy_deadline`."""
+    events = {task.last_check_event for task in alloc.task_states.values()} - {""}
+    return EventType.CHECK_FAILING in events if events else alloc.is_unhealthy
+
+
+class Transitions:
+    """Judges whole allocations of one group."""
+
+    def __init__(self, state: State, group: TaskGroup, deadlines: Deadlines) -> None:
+        self._state = state
+        self._group = group
+        self._deadlines = deadlines
+
+    def is_slow_to_stop(self, alloc: Allocation) -> bool:
+        return self._deadlines.has_passed(alloc.modify_time_ns + self._group.stop_limit_ns)
+
+    def is_planned_stop(self, alloc: Allocation) -> bool:
+        """For a live allocation whose restart has begun or was granted."""
+        stopping = [task for task in self._main_tasks(alloc) if task.is_stopping]
+        if _was_failing(alloc) or not all(task.was_asked_to_restart for task in stopping):
+            return False
+        return not (stopping and self.is_slow_to_stop(alloc))
+
+    def is_planned_start(self, alloc: Allocation, *, is_group_down: bool) -> bool:
+        """For an allocation whose `healthy_deadline` has not passed."""
+        restarted = [task for task in self._main_tasks(alloc) if task.restarts]
+        if not restarted:
+            return not alloc.previous_allocation or self._is_planned_replacement(alloc, is_group_down)
+        if (
+            _was_failing(alloc)
+            or self._lacks_input(alloc)
+            or not all(task.was_asked_to_restart for task in restarted)
+        ):
+            return False
+        usual_ns = self._start_time_ns(alloc)
+        if not is_group_down or usual_ns is None:
+            return True
+        if any(_last_run_ns(task) < usual_ns for task in restarted):
+            return False  # it is restarted faster than it can come up
+        return not self._is_slower_than(usual_ns, max(task.last_restart_ns for task in restarted))
+
+    def _is_planned_replacement(self, alloc: Allocation, is_group_down: bool) -> bool:
+        if self._lacks_input(alloc) or self._follows_failure(alloc):
+            return False
+        # `alloc stop` is an order, and no deployment or drain watches over its replacement
+        previous = self._state.alloc(alloc.previous_allocation)
+        if previous is None or not (previous.desired_transition.is_order and is_group_down):
+            return True
+        since_ns = max(alloc.create_time_ns, previous.modify_time_ns)
+        usual_ns = self._start_time_ns(previous)
+        if usual_ns is None and any(task.started_at_ns for task in self._main_tasks(alloc)):
+            return True
+        return not self._is_slower_than(usual_ns or 0, since_ns)
+
+    def _follows_failure(self, alloc: Allocation) -> bool:
+        for _ in range(_CHAIN_MAX):
+            previous = self._state.alloc(alloc.previous_allocation) if alloc.previous_allocation else None
+            if previous is None:
+                return False
+            if has_broken_down(previous):
+                return True
+            verdict = previous.deployment_status
+            is_judged = verdict is not None and verdict.healthy is not None
+            life_ns = previous.modify_time_ns - previous.create_time_ns
+            if is_judged or life_ns > slowest_rules(self._group).healthy_deadline_ns:
+                return False
+            alloc = previous
+        return False
+
+    def _start_time_ns(self, alloc: Allocation) -> int | None:
+        """How long it took to become available at first. An update in place overwrites that knowledge."""
+        verdict, rules = alloc.deployment_status, slowest_rules(self._group)
+        if verdict is None or not verdict.healthy or rules.health_check != "checks":
+            return None
+        taken_ns = verdict.timestamp_ns - alloc.create_time_ns
+        return max(0, taken_ns - rules.min_healthy_time_ns) if taken_ns < rules.healthy_deadline_ns else None
+
+    def _is_slower_than(self, usual_ns: int, since_ns: int) -> bool:
+        return self._deadlines.has_passed(since_ns + usual_ns + _STALL_NS)
+
+    def _lacks_input(self, alloc: Allocation) -> bool:
+        """Whether a template keeps waiting for something, such as a variable that was purged."""
+        waiting = (task for task in alloc.task_states.values() if task.state is TaskStateName.PENDING)
+        return any(
+            event.message.startswith(MISSING_INPUT) and self._deadlines.has_passed(event.time_ns + _STALL_NS)
+            for task in waiting
+            for event in task.events[-1:]
+        )
+
+    def _main_tasks(self, alloc: Allocation) -> list[TaskState]:
+        names = (task.name for task in self._group.tasks if task.lifecycle is None)
+        return [alloc.task_states[name] for name in names if name in alloc.task_states]
+
+
+def _last_run_ns(task: TaskState) -> float:
+    """The time between its last two restarts."""
+    times = [event.time_ns for event in task.events if event.type == EventType.RESTARTING]
+    return times[-1] - times[-2] if len(times) > 1 else inf
