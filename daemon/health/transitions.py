@@ -20,7 +20,7 @@ from daemon.state.state import State
 #: how long the tasks of a replacement may be kept from starting, where nothing suggests that this will end.
 _STALL_NS = 20 * NS_PER_S
 #: how many predecessors are searched for one that has served or failed.
-_CHAIN_MAX = 5
+_CHAIN_MAX = 50
 
 
 def has_broken_down(alloc: Allocation) -> bool:
@@ -86,6 +86,8 @@ class Transitions:
         return not self._is_slower_than(usual_ns or 0, since_ns)
 
     def _follows_failure(self, alloc: Allocation) -> bool:
+        """Replacements that are replaced in turn before they serve share one deadline."""
+        rules = slowest_rules(self._group)
         for _ in range(_CHAIN_MAX):
             previous = self._state.alloc(alloc.previous_allocation) if alloc.previous_allocation else None
             if previous is None:
@@ -95,10 +97,13 @@ class Transitions:
             verdict = previous.deployment_status
             is_judged = verdict is not None and verdict.healthy is not None
             life_ns = previous.modify_time_ns - previous.create_time_ns
-            if is_judged or life_ns > slowest_rules(self._group).healthy_deadline_ns:
+            # an update in place erases the verdict of one that has long served
+            if is_judged or life_ns > rules.healthy_deadline_ns or rules.health_check == "manual":
                 return False
+            if self._deadlines.has_passed(previous.create_time_ns + rules.healthy_deadline_ns):
+                return True
             alloc = previous
-        return False
+        return True
 
     def _start_time_ns(self, alloc: Allocation) -> int | None:
         """How long it took to become available at first. An update in place overwrites that knowledge."""

@@ -18,6 +18,7 @@ _ABANDONED_MIN_US = 1_000_000
 class _Line(msgspec.Struct, gc=False):
     logger: str = ""
     msg: str = ""
+    error: str = ""
     #: the id of the route. For a forwarded request also, after spaces: the ms until the instance's headers, if it has
     #: sent any, and Caddy's error.
     user_id: str = ""
@@ -36,6 +37,8 @@ class AccessLog:
         #: the last line that was not about a request, which says why Caddy has exited.
         self.last_message = ""
         self._rest = b""
+        #: why an instance has broken off the response whose line comes next.
+        self._broken_off = ""
         self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
@@ -51,6 +54,9 @@ class AccessLog:
                 line = _Line(msg="" if text.startswith(b"{") else text.decode(errors="replace"))
             if line.user_id:
                 self._count(line, now_s)
+            elif line.logger == "http.handlers.reverse_proxy":
+                is_by_instance = line.error.startswith("reading: ") and "canceled" not in line.error
+                self._broken_off = line.error if is_by_instance else ""
             elif line.msg and not line.logger.startswith(("admin.api", "http.log.")):
                 self.last_message = line.msg[:300]
 
@@ -78,6 +84,10 @@ class AccessLog:
             # newer versions of Caddy log no duration for an interrupted response
             with suppress(ValueError, OverflowError):
                 duration_us = int(float(headers_ms) * 1000)
+            if self._broken_off:
+                self._abandoned[id_] += 1
+                self.add_error(id_, f"the instance broke off its response: {self._broken_off}", now_s)
+                self._broken_off = ""
         counts[2] += 1
         counts[3] += duration_us
         counts[4] = max(counts[4], duration_us)
@@ -93,7 +103,7 @@ class AccessLog:
         return found
 
     def take_abandoned(self) -> dict[str, int]:
-        """How many clients have given up waiting for a response since the last call."""
+        """How many requests since the last call were given up by a waiting client, or by the responding instance."""
         found = dict(self._abandoned)
         self._abandoned.clear()
         return found

@@ -104,7 +104,12 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
         "https": server(settings.https_port, secure) | {"tls_connection_policies": policies or [{}]},
     }
     http = {"http_port": settings.http_port, "https_port": settings.https_port, "servers": servers}
-    return BASE | {"apps": {"http": http, "tls": tls_app(*dict.fromkeys(config.certificates.values()))}}
+    # only the proxy's log says that an instance has broken off a response
+    logging = {"logs": {"default": {"encoder": _ENCODER}}} if site.is_modern else BASE["logging"]
+    return BASE | {
+        "logging": logging,
+        "apps": {"http": http, "tls": tls_app(*dict.fromkeys(config.certificates.values()))},
+    }
 
 
 def tls_app(*pairs: KeyPair) -> Json:

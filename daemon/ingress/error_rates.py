@@ -31,7 +31,7 @@ class ErrorWindow:
         self._samples: deque[_Sample] = deque()
 
     def add(self, now_s: float, requests: int, errors: int, abandoned: int) -> None:
-        """`errors`: those with a 5xx status. `abandoned`: those whose client has given up waiting."""
+        """`errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response."""
         if requests > 0:
             self._samples.append(_Sample(now_s, requests, min(errors, requests), abandoned))
         self._samples = deque(self._latest(now_s, _WINDOW_S))
@@ -39,12 +39,16 @@ class ErrorWindow:
     def rate(self, now_s: float) -> ErrorRate:
         samples = self._samples
         requests = sum(each.requests for each in samples)
-        # long polls are abandoned all the time, so those count only if nothing else gets a response
-        all_fail = all(each.errors + each.abandoned >= each.requests for each in samples)
-        errors = requests if all_fail else sum(each.errors for each in samples)
-        times = [each.time_s for each in samples if all_fail or each.errors]
+        # some long polls are abandoned all the time, so those count only if most requests fail
+        are_most = 2 * sum(each.errors + each.abandoned for each in samples) > requests
+
+        def failed(sample: _Sample) -> int:
+            return min(sample.requests, sample.errors + sample.abandoned) if are_most else sample.errors
+
+        errors = sum(map(failed, samples))
+        times = [each.time_s for each in samples if failed(each)]
         is_high = errors >= max(_ERRORS_MIN, _SHARE_MIN * requests) and times[-1] - times[0] >= _BURST_S
-        continues = all_fail or any(each.errors for each in self._latest(now_s, _BURST_S))
+        continues = any(map(failed, self._latest(now_s, _BURST_S)))
         return ErrorRate(requests=requests, errors=errors, is_failing=is_high and continues)
 
     def _latest(self, now_s: float, period_s: float) -> list[_Sample]:

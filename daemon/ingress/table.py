@@ -29,7 +29,7 @@ class Report(Wire, frozen=True, kw_only=True):
     requests: dict[str, Requests] = {}
     #: those of them that Caddy has refused or redirected.
     unforwarded: dict[str, int] = {}
-    #: those whose clients have given up waiting.
+    #: those that a waiting client or the responding instance has given up.
     abandoned: dict[str, int] = {}
     seconds: float = 0.0
     #: why Caddy has exited in that time, if it has.

@@ -116,7 +116,7 @@ class NodeIngress:
                     log.warning("this node cannot serve routes: %s", problem)
                 self._given, self._report = (
                     None,
-                    replace(self._report, problem=problem, rates=None, error_rates={}),
+                    replace(self._report, problem=problem, rates=None),
                 )
             ended = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
             await first(self._changed.wait_past(seen, self._pause_s), *ended)

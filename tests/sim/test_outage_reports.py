@@ -342,6 +342,16 @@ async def test_a_system_job_that_loses_its_last_node(user):
     await on_call.is_told("job/default/agent", "node", severity="critical")
 
 
+@thorough
+@story(SINGLE)
+async def test_one_broken_version_after_another_does_not_prolong_the_deadline(user):
+    on_call = await OnCall.begin(user)
+    for _ in range(4):
+        await user.deploy(user.app, is_broken=True)
+        await asyncio.sleep(95)
+    await on_call.is_told(JOB, "0 of 1", within_s=1, severity="critical")
+
+
 # ---- batch work ----
 
 

@@ -113,6 +113,9 @@ class AlertController(Controller):
         def is_undecided(alert: Alert) -> bool:
             if self._is_incomplete:
                 return True
+            # requests cannot fail where none gets through
+            if alert.kind == "route" and f"{alert.id.rpartition('/')[0]}/unavailable" in self._tracker.alerts:
+                return True
             if not alert.job_id:
                 return self._survey.is_undecided(alert)
             found = healths.get((alert.namespace, alert.job_id))
@@ -159,10 +162,14 @@ class AlertController(Controller):
         pool = self._pool()
         alive = {each.record.name for each in pool if each.status is Status.ALIVE}
         dead = {each.record.name for each in pool if each.status is Status.FAILED} - alive
+        members = self._members()
+        if dead or any(each.status == "failed" for each in members):
+            # its node may have found another way to the leader
+            alive |= {node.name for node in state.nodes() if not node.lost and node.restart is None}
         sources: tuple[Callable[[], Iterable[Alert]], ...] = (
             self._survey.alerts,
             lambda: RouteStatus(state, self._routes, clock.wall_ns()).alerts(healths),
-            lambda: cluster_conditions.of_servers(self._members(), alive, dead),
+            lambda: cluster_conditions.of_servers(members, alive, dead),
             lambda: cluster_conditions.of_quorum(state),
             lambda: cluster_conditions.of_nodes(state, now_ns),
             lambda: cluster_conditions.of_volumes(state, now_ns),

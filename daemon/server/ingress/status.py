@@ -14,7 +14,7 @@ from daemon.model.enums import JobPhase
 from daemon.model.ingress import HostCertificate, IngressReport
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim
+from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.server.ingress.backends import Backend, address_of
 from daemon.server.ingress.routes import RouteController, error_share, route_failure
 from daemon.state.job_index import JobKey
@@ -134,7 +134,7 @@ class Status:
         if route.tls != NO_TLS:
             certificate = self._certificate(route.host)
             problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
-            is_down |= 0 < certificate.expires < self._now_ns // NS_PER_S
+            is_down |= self._has_expired(route)
             is_awaited = (
                 not certificate.problem and certificate.source != self._routes.served[route.host].wanted
             )
@@ -223,19 +223,27 @@ class Status:
             yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
         for text in self._unreachable(backend):
             yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
-        if is_unserved:
-            yield _alert(
-                claim, f"{id_}/unavailable", f"route {id_} has no working ingress node", is_critical=True
-            )
-        elif claim.redirect_to:
-            return
-        elif not _instances(backend):
-            if health is not None and self._is_wanted(claim, health):
-                yield _alert(
-                    claim, f"{id_}/unavailable", f"route {id_} has no healthy instance", is_critical=True
-                )
-        elif failure := route_failure(id_, [report for _, report in self._reports]):
+        if problem := self._unavailability(backend, health, is_unserved=is_unserved):
+            yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
+        if _instances(backend) and (failure := route_failure(id_, [report for _, report in self._reports])):
             yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
+
+    def _unavailability(self, backend: Backend, health: Assessment | None, *, is_unserved: bool) -> str:
+        claim = backend.claim
+        if not (_instances(backend) or claim.redirect_to):
+            return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
+        if is_unserved:
+            return "has no working ingress node"
+        return "has an expired certificate" if self._has_expired(claim.route) else ""
+
+    def _has_expired(self, route: Route) -> bool:
+        """The cluster's own certificate may have taken its place, which clients reject as well."""
+        if route.tls == NO_TLS:
+            return False
+        served = self._routes.served[route.host]
+        return 0 < served.expires_ns < self._now_ns or (
+            served.source != served.wanted and "expired" in served.problem
+        )
 
     def _is_wanted(self, claim: Claim, health: Assessment) -> bool:
         """Whether the route should have an instance now. One that a deployment adds has none until it is through."""

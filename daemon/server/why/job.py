@@ -349,6 +349,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
     """Lines for what was placed but does not run: what its tasks report."""
     lines: list[str] = []
     latest: dict[str, Allocation] = {}
+    running = {alloc.id for alloc in mine if alloc.server_terminal and not alloc.client_terminal}
     for alloc in sorted(mine, key=lambda a: (a.create_index, a.id)):
         latest[alloc.node_id if is_system(job) else alloc.name] = alloc
     for alloc in latest.values():
@@ -368,7 +369,9 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
                 f"crashing its nodes. Another node will be tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
-            first, *source = _main_event_lines(alloc) or _setup_lines(alloc) or ["its node has not reported"]
+            is_awaited = alloc.previous_allocation in running
+            unknown = "its predecessor is still running" if is_awaited else "its node has not reported"
+            first, *source = _main_event_lines(alloc) or _setup_lines(alloc) or [unknown]
             lines += [f"{where} is placed but has not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)

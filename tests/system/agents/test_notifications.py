@@ -93,6 +93,11 @@ def test_the_commands(dev_agent, receivers, tmp_path):
     assert "1 current alert" in run("alerts", "silence", "job").stdout
     assert dev_agent.json("alerts", "-json")["Silences"][0]["Pattern"] == "job"
     run("alerts", "unsilence", "job")
+    for *selector, count in ("-job", "web", 1), ("-namespace", "default", 1), ("-node", "web", 0):
+        assert f"{count} current alert" in run("alerts", "silence", *selector).stdout
+        run("alerts", "unsilence", *selector)
+    assert "1 critical alert" in run("cluster", "status", check=False).stdout
+    assert "no lost node" in run("alerts", "dismiss", "*", check=False).stderr
     run("apply", "-yes", folder)
     assert "status 401" in run("notifier", "test", "hook", check=False).stderr
     assert (
@@ -106,7 +111,11 @@ def test_the_commands(dev_agent, receivers, tmp_path):
     plan = run("apply", "-yes", receivers.write(tmp_path / "ops")).stdout
     assert "secret changes" in plan and "url changes" not in plan and '"mail"' not in plan
     wait_for("both messages", lambda: receivers.hooks and receivers.mails)
-    assert receivers.hooks[0]["title"] == receivers.mails[0]["Subject"] == "[encamp] job web is blocked"
+    assert (
+        receivers.hooks[0]["title"]
+        == receivers.mails[0]["Subject"]
+        == "[encamp] job web is blocked: 0 of 1 instance available"
+    )
     assert "/beat" in receivers.web.paths
     assert (
         "hush"

@@ -20,6 +20,9 @@ from tests.support.harness import wait_for
 from tests.support.jobs import service
 from tests.support.loopback import logs
 from tests.support.webkit import Web, serving
+from tests.system.agents.test_notifications import receivers
+
+__all__ = ["receivers"]
 
 TEMPLATE = """
 template {
@@ -272,3 +275,36 @@ def test_planned_work_finishes_in_every_mixture(upgrade: Upgrade) -> None:
     replaces_all("job", "restart", "web", version=upgrade.old)
     assert cluster.run("node", "drain", "-enable", "-yes", "node1").returncode == 0
     assert upgrade.where("web") == {"node2"}
+
+
+@pytest.mark.parametrize("level", [4])
+@SAME_ADDRESSES
+def test_an_alert_outlasts_the_upgrade_and_no_old_server_widens_a_silence(
+    upgrade: Upgrade, receivers
+) -> None:
+    cluster = upgrade.cluster
+
+    def told() -> list[str]:
+        messages = {each["id"]: each for each in receivers.hooks}.values()
+        return [alert["status"] for each in messages for alert in each["alerts"] if alert["job"] == "web"]
+
+    def listed(server: str) -> list[str]:
+        found = cluster.read("alerts", "-json", server=server)
+        return [each["ID"] for each in (found or {}).get("Alerts") or () if not each["SilencedUntil"]]
+
+    hook = f"{receivers.write(upgrade.directory / 'ops')}/hook.notifier.hcl"
+    wait_for("the notifier", lambda: cluster.run("notifier", "apply", hook).returncode == 0, 60)
+    upgrade.accepted("fine", "server1", upgrade.old)
+    nowhere = 'constraint {\n attribute = "${node.class}"\n value = "none"\n}'
+    assert upgrade.submit("web", "server1", upgrade.old, group=nowhere).returncode == 0
+    wait_for("the message", told, 60)
+    # the nodes keep the old version
+    for name in ("server1", "server2", "server3"):
+        assert cluster.run("alerts", "silence", "-job", "fine", server=name).returncode == 1
+        upgrade.upgrade(cluster.members[name])
+        wait_for("only this alert", lambda name=name: listed(name) == ["job/default/web"], 90)
+    wait_for("the new level", lambda: cluster.run("alerts", "silence", "-job", "fine").returncode == 0, 60)
+    assert "job web is blocked" in cluster.run("alerts", environment=upgrade.old).stdout
+    upgrade.accepted("web", "server1", upgrade.new)
+    wait_for("the recovery", lambda: "resolved" in told(), 90)
+    assert told() == ["firing", "resolved"]

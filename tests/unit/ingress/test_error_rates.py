@@ -16,7 +16,8 @@ from daemon.ingress.error_rates import ErrorWindow
         pytest.param(lambda t: (50, 50, 0) if t < 100 else (0, 0, 0), True, id="the clients have left"),
         pytest.param(lambda t: (30, 30 if t < 280 else 0, 0), False, id="a recovery"),
         pytest.param(lambda t: (5, 0, 5), True, id="no response"),
-        pytest.param(lambda t: (5, 0, 3), False, id="long polls"),
+        pytest.param(lambda t: (5, 0, 2), False, id="long polls"),
+        pytest.param(lambda t: (10, 0, 9), True, id="only a static page responds"),
         pytest.param(lambda t: (0, 0, 0), False, id="no traffic"),
     ],
 )

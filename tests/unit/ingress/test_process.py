@@ -108,3 +108,21 @@ def test_refused_requests_are_counted_separately():
     log.feed(line() + line(status=403) + line(status=403, user_id="a.com"), 0)
     requests, unforwarded = log.take()
     assert (requests["a.com"].total, unforwarded, log.take()) == (3, {"a.com": 1}, ({}, {}))
+
+
+@pytest.mark.parametrize(
+    ("error", "abandoned"),
+    [
+        ("reading: unexpected EOF", {"a.com": 1}),
+        ("reading: context canceled", {}),
+        ("writing: broken pipe", {}),
+    ],
+)
+def test_an_interrupted_response_counts_only_if_the_instance_has_broken_it_off(error, abandoned):
+    log = AccessLog()
+    log.feed(
+        b'{"logger": "http.handlers.reverse_proxy", "msg": "aborting", "error": "%b"}\n' % error.encode(), 0
+    )
+    log.feed(b'{"user_id": "a.com 1.5 ", "status": 200, "duration": 0}\n' * 2, 0)
+    assert log.take_abandoned() == abandoned
+    assert not log.last_message

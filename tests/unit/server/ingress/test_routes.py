@@ -348,3 +348,28 @@ async def test_a_route_that_no_node_loads_is_unavailable(kit):
     assert "does not load the current routes" in found.problems[0]
     ids = [each.id for each in (await kit.do(api.ALERT_LIST)).alerts]
     assert ids == [f"node/{kit.edge.name}/ingress", f"route/{HOST}/unavailable"]
+
+
+async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
+    async def alerts():
+        await kit.route()
+        return {each.id: f"{each.summary} {each.details}" for each in (await kit.do(api.ALERT_LIST)).alerts}
+
+    _, chain, key = certificate(HOST, now_ns=time_ns() - (86400 - 100) * 10**9, days=1)
+    await kit.do(api.VARIABLE_PUT, path="nomad/jobs/shop", items={"certificate": chain, "key": key})
+    await kit.run_and_settle(job(tls="nomad/jobs/shop"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    [text] = (await alerts()).values()
+    assert "within two weeks" in text
+    assert "`encamp route status" in text
+    await kit.route(100)
+    for _ in range(2):
+        assert "expired certificate" in (await alerts())[f"route/{HOST}/unavailable"]
+        assert not (await kit.do(api.JOB_WHY, id="shop")).ok
+        # another route makes the servers read the certificate again
+        await kit.run(job("other", name="other", host="other.example.com"))
+    await kit.run_and_settle(job(tls="none", basic_auth="nomad/jobs/shop"))
+    await kit.do(api.VARIABLE_DELETE, path="nomad/jobs/shop")
+    assert "does not exist" in (await alerts())[f"route/{HOST}/basic-auth"]
+    assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
