@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from daemon.agent.disks import DiskProbe
 from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
+from daemon.node.disk.probe import DiskProbe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import unreachable
 from plugins.loops import failing_loops
@@ -37,9 +37,18 @@ class NodeDiagnosis:
         """The clock, disks, loops and certificate of this agent."""
         disk = await asyncio.to_thread(shutil.disk_usage, self._data_dir)
         node = self._node()
+        paths = dict.fromkeys([str(self._data_dir), *(node.data_paths() if node else ())], False)
+        own = await self._disks.measure(paths)
+        known = {(each.device, each.total_bytes) for each in own}
+        of_volumes = node.volume_disks.disks if node else ()
         return api.Diagnosis(
-            disks=await self._disks.measure(
-                {str(self._data_dir): True, **(node.data_paths() if node else {})}
+            disks=(
+                *own,
+                *(
+                    each
+                    for each in of_volumes
+                    if each.problem or (each.device, each.total_bytes) not in known
+                ),
             ),
             failing_loops=failing_loops(),
             disk_free_bytes=disk.free,

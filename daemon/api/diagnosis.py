@@ -20,6 +20,7 @@ class Disk(Wire, frozen=True, kw_only=True):
     path: str
     #: the other directories on it.
     others: tuple[str, ...] = ()
+    device: int = 0
     free_bytes: int = 0
     total_bytes: int = 0
     free_inodes: int = 0

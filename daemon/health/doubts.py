@@ -6,7 +6,8 @@ from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
-from daemon.model.node import LOST_ADDRESSES, MESH_PROBLEM, Node
+from daemon.model.node import LOST_ADDRESSES, MESH_PROBLEM, VOLUME_PROBLEM, Node
+from daemon.model.volume import source_of
 from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.
@@ -16,10 +17,12 @@ AGENT_RESTART_NS = 30 * NS_PER_S
 def is_doubtful(state: State, node: Node) -> bool:
     """Whether `why_in_doubt` needs to be asked about the allocations of the node."""
     is_silent = node.is_absent or node.restart is not None or node.id in state.observations.unheard_nodes
-    is_unreachable = LOST_ADDRESSES in node.attributes or MESH_PROBLEM in node.attributes
+    has_problem = any(
+        name.startswith((LOST_ADDRESSES, MESH_PROBLEM, VOLUME_PROBLEM)) for name in node.attributes
+    )
     return (
         is_silent
-        or is_unreachable
+        or has_problem
         or any(driver.detected and not driver.healthy for driver in node.drivers.values())
     )
 
@@ -43,4 +46,16 @@ def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: D
         for port in (state.alloc(alloc.id) or alloc).allocated_resources.shared.ports:
             if port.host_ip in lost.split(","):
                 return f"node {node.name} no longer has the address {port.host_ip} of its ports"
+    return _unwritable_volume(state, node, alloc, group) if group.volumes else ""
+
+
+def _unwritable_volume(state: State, node: Node, alloc: Allocation, group: TaskGroup) -> str:
+    for request in group.volumes.values():
+        name = source_of(request, (state.alloc(alloc.id) or alloc).index if request.per_alloc else 0)
+        static = node.host_volumes.get(name)
+        dynamic = state.table("volumes").get((alloc.namespace, name, node.id))
+        path = dynamic.host_path if dynamic else ""
+        problem = node.attributes.get(VOLUME_PROBLEM + (static.path if static else path))
+        if problem and not request.read_only:
+            return f"its volume {name} cannot be written: {problem}"
     return ""

@@ -288,10 +288,10 @@ def _disks(facts: Facts) -> _Found:
             )
         for position, disk in enumerate(each.said.disks):
             if position or each.name not in full:
-                yield from disk_findings(each.name, disk, is_space_checked=not position)
+                yield from _disk(each.name, disk, is_space_checked=not position)
 
 
-def disk_findings(name: str, disk: Disk, *, is_space_checked: bool) -> _Found:
+def _disk(name: str, disk: Disk, *, is_space_checked: bool) -> _Found:
     """A volume may have a small file system of its own, so the limits are shares."""
     free, total = disk.free_bytes, disk.total_bytes
     path = shlex.quote(disk.path)

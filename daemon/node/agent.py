@@ -38,6 +38,7 @@ from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.flush import Flusher
 from daemon.node.disk.space import DiskSpace
+from daemon.node.disk.volume_disks import VolumeDisks
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.standby import Standby
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
@@ -119,6 +120,9 @@ class NodeAgent:
         self._space = DiskSpace(
             config, self._machine.disk, self._store, self.runners.values, lambda: self._heartbeat.changed()
         )
+        self.volume_disks = VolumeDisks(
+            self._machine.volume_probe, self._volume_paths, lambda: self._heartbeat.changed()
+        )
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -157,22 +161,22 @@ class NodeAgent:
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
         node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
-        node = self._addresses.advertise(self._space.advertise(node))
+        node = self._addresses.advertise(self.volume_disks.advertise(self._space.advertise(node)))
         node = self._mesh.advertise(node) if self._mesh is not None else node
         node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
 
-    def data_paths(self) -> dict[str, bool]:
-        """The directories to which tasks write, and whether each must exist and be writable."""
-        paths = {str(self.config.alloc_path): False}
-        if not self.ready.is_set():
-            return paths
-        node = self.node
-        for name, value in node.attributes.items():
-            if name.startswith("unique.driver.") and name.endswith(".data_dir"):
-                paths[value] = False
-        paths |= {volume.path: True for volume in node.host_volumes.values() if not volume.read_only}
-        return paths | self._volumes.paths()
+    def data_paths(self) -> list[str]:
+        """The directories of allocations, and those in which drivers keep images."""
+        attributes = self.node.attributes if self.ready.is_set() else {}
+        names = (
+            name for name in attributes if name.startswith("unique.driver.") and name.endswith(".data_dir")
+        )
+        return [str(self.config.alloc_path), *(attributes[name] for name in names)]
+
+    def _volume_paths(self) -> dict[str, bool]:
+        static = self.config.client.host_volumes.values()
+        return {volume.path: True for volume in static if not volume.read_only} | self._volumes.paths()
 
     # start
 
@@ -226,6 +230,7 @@ class NodeAgent:
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
             ("disk space", self._space.run),
+            ("disks of volumes", self.volume_disks.run),
             ("addresses", self._addresses.run),
             ("driver health", self._drivers.run),
             ("probes", self._probes.run),

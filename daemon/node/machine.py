@@ -15,6 +15,7 @@ from daemon.node.clock import NodeClock
 from daemon.node.config import NodeConfig
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.disk.prepare import make_root
+from daemon.node.disk.probe import DiskProbe
 from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.starts import StartMarks
 from daemon.node.identity import DirectoryLock, Identity, boot_id, load_identity, rebooted
@@ -45,6 +46,7 @@ class Machine:
             config.state_path,
         )
         self.volumes = VolumePlugins(config)
+        self.volume_probe = DiskProbe()
         self.networks = AllNetworks(config)
         self.clock = NodeClock()
         self.prober = Prober()

@@ -13,6 +13,7 @@ import sqlite3
 import uuid
 from collections import deque
 
+from daemon.api.diagnosis import Disk
 from daemon.api.disks import DiskPage, DiskPiece, Position
 from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
@@ -195,3 +196,15 @@ class SimAllocDisk(AllocDisk):
 
     def use(self):
         return DiskUse(disk_percent=99.0 if self._machine.disk_is_full else 20.0)
+
+
+class SimDiskProbe:
+    """All volumes of a machine share a second disk."""
+
+    def __init__(self, machine):
+        self._machine = machine
+
+    async def measure(self, paths, limit_s):
+        first, *others = paths
+        free_bytes = 0 if self._machine.volumes_are_full else 1 << 39
+        return (Disk(path=first, others=tuple(others), free_bytes=free_bytes, total_bytes=1 << 40),)

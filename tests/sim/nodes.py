@@ -21,7 +21,7 @@ from daemon.server.cluster.peers import as_they_are
 from plugins.driver import ExitResult
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from tests.sim.csi import SimCSIHost
-from tests.sim.disks import SimAllocDisk, SimNodeStore, SimVolumes
+from tests.sim.disks import SimAllocDisk, SimDiskProbe, SimNodeStore, SimVolumes
 from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
 from tests.sim.tasks import SimDriver
@@ -166,6 +166,7 @@ class SimNodeMachine:
         self.rebooted = False
         self.clock = None
         self.prober = SimProber(node.machine)
+        self.volume_probe = SimDiskProbe(node.machine)
         self.networks = NoNetworks()
 
     def open(self):

@@ -352,6 +352,17 @@ async def test_one_broken_version_after_another_does_not_prolong_the_deadline(us
     await on_call.is_told(JOB, "0 of 1", within_s=1, severity="critical")
 
 
+@thorough
+@story(DATABASE)
+async def test_the_disk_of_a_volume_is_full(user):
+    on_call = await OnCall.begin(user, events=("job", "volume"))
+    user.tasks[0].machine.volumes_are_full = True
+    await on_call.is_told(JOB, "its volume data.*its disk is full")
+    await on_call.is_told("cluster/volume/default/data", "its disk is full")
+    user.tasks[0].machine.volumes_are_full = False
+    await on_call.hears_of_recovery()
+
+
 # ---- batch work ----
 
 

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Iterator, Mapping
 from datetime import UTC
 from typing import Any
 
 from daemon.api.login import AUTH_METHODS
 from daemon.api.node_list import node_stub
-from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, disk_findings, problems
+from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, problems
 from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
-from daemon.model.node import Node
+from daemon.model.node import VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
-from daemon.model.volume import UNAVAILABLE, DynamicVolume, Step
+from daemon.model.volume import UNAVAILABLE, Step
 from daemon.model.wording import iso, span
 from daemon.server.login.bindings import may_have_issued
 from daemon.state.state import State
@@ -159,28 +158,6 @@ def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
         yield from _found(id_, check, facts, node_id=node_id)
 
 
-def of_volume_disks(state: State, agent: Examined, node_id: str) -> Iterator[Alert]:
-    """Tells the owners of volumes of a disk that is full or gone. They may not see the alert of its node."""
-    for disk in agent.said.disks:
-        if not any(
-            level == "critical" for level, _, _ in disk_findings(agent.name, disk, is_space_checked=False)
-        ):
-            continue
-        for volume in state.table("volumes").values():
-            if volume.node_id == node_id and volume.host_path in (disk.path, *disk.others):
-                yield Alert(
-                    id=_volume_id(volume),
-                    summary=f"the volume {volume.name} on {agent.name}: {disk.problem or 'its disk is full'}",
-                    critical=True,
-                    namespace=volume.namespace,
-                    details=(f"See `encamp volume status -namespace {volume.namespace} {volume.id[:8]}`.",),
-                )
-
-
-def _volume_id(volume: DynamicVolume) -> str:
-    return f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
-
-
 def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
     """An agent that sends heartbeats, but does not say how it is."""
     return _found(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
@@ -191,23 +168,23 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
     for volume in state.table("volumes").values():
         if volume.copy_of:
             continue
-        id_ = _volume_id(volume)
-        operation = volume.operation
+        id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
         if volume.state == UNAVAILABLE:
             yield from _found(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
-        elif (
-            operation
-            and volume.step not in (None, Step.WAIT)
-            and now_ns > operation.modify_time_ns + _VOLUME_STEP_NS
-        ):
-            yield Alert(
-                id=id_,
-                summary=f"the {operation.kind} of the volume {volume.name} has not ended after six hours",
-                namespace=volume.namespace,
-                details=(
-                    f"See `encamp volume status -namespace {volume.namespace} {shlex.quote(volume.name)}`.",
-                ),
-            )
+            continue
+        node, operation = state.node(volume.node_id), volume.operation
+        problem = node.attributes.get(VOLUME_PROBLEM + volume.host_path, "") if node is not None else ""
+        is_working = volume.step not in (None, Step.WAIT)
+        if problem:
+            summary = f"the volume {volume.name} cannot be written: {problem}"
+        elif operation is not None and is_working and now_ns > operation.modify_time_ns + _VOLUME_STEP_NS:
+            summary = f"the {operation.kind} of the volume {volume.name} has not ended after six hours"
+        else:
+            continue
+        advice = f"See `encamp volume status -namespace {volume.namespace} {volume.id[:8]}`."
+        yield Alert(
+            id=id_, summary=summary, critical=bool(problem), namespace=volume.namespace, details=(advice,)
+        )
 
 
 def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator[Alert]:

@@ -74,14 +74,6 @@ class Survey:
             return any(
                 token.accessor_id.startswith(prefix) for token in self._context.state.acl.tokens.values()
             )
-        if alert.id.startswith("cluster/volume/"):
-            volumes = self._context.state.table("volumes").values()
-            nodes = (
-                self._context.state.node(each.node_id)
-                for each in volumes
-                if alert.id.endswith(f"/{each.id[:8]}")
-            )
-            return any(node is not None and node.name in self._unexamined for node in nodes)
         names = self._unexamined.intersection(alert.id.split("/"))
         return any(alert.id in cluster_conditions.ids_of_agent(name) for name in names)
 
@@ -139,10 +131,7 @@ class Survey:
         # it has read its clock at some moment between the request and the response
         ahead_ns = said.wall_ns - min(max(said.wall_ns, asked_ns), clock.wall_ns())
         examined = Examined(name, agent.is_server, said, ahead_ns / NS_PER_S)
-        self._of_agents[agent] = (
-            *cluster_conditions.of_agent(examined, agent.node_id),
-            *cluster_conditions.of_volume_disks(self._context.state, examined, agent.node_id),
-        )
+        self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
         for accessor, used_ns in said.token_use.items() if agent.is_server else ():
             self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
 

@@ -15,6 +15,7 @@ from daemon.jobspec.validate import errors
 from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
+from daemon.model.node import VOLUME_PROBLEM
 from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -242,6 +243,9 @@ class VolumeEndpoints:
         return ()
 
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
+        node = self._context.state.node(volume.node_id)
+        if node is not None and (problem := node.attributes.get(VOLUME_PROBLEM + volume.host_path)):
+            volume = replace(volume, state_description=volume.state_description or problem)
         why = out_of_reach(self._context.state, volume)
         state = volume.status if volume.state == DELETING or volume.copy_of else UNAVAILABLE
         return (

@@ -172,7 +172,7 @@ class RouteController(Controller):
                 failures[claim.namespace, claim.job_id] = known if known and known.is_total else failure
         for id_, problem in self.problems.items():
             claim = self.backends[id_].claim
-            refusal = RouteFailure(f"route {id_} refuses all requests: {problem}", is_total=False)
+            refusal = RouteFailure(f"route {id_}: {problem}", is_total=False)
             failures.setdefault((claim.namespace, claim.job_id), refusal)
         if failures != state.observations.route_failures:
             state.observations = state.observations._replace(route_failures=failures)

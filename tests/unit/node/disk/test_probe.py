@@ -4,13 +4,13 @@ import os
 import shutil
 import threading
 
-from daemon.agent import disks
+from daemon.node.disk.probe import DiskProbe
 
 
 async def test_each_file_system_is_listed_once_and_so_is_each_missing_volume(tmp_path):
     (tmp_path / "volume").mkdir()
     paths = {"": True, "volume": True, "gone": True, "images": False}
-    disk, gone = await disks.DiskProbe().measure({str(tmp_path / name): must for name, must in paths.items()})
+    disk, gone = await DiskProbe().measure({str(tmp_path / name): must for name, must in paths.items()})
     assert (disk.path, disk.total_bytes, disk.problem) == (
         str(tmp_path),
         shutil.disk_usage(tmp_path).total,
@@ -22,9 +22,8 @@ async def test_each_file_system_is_listed_once_and_so_is_each_missing_volume(tmp
 async def test_a_mount_that_hangs_is_named_and_takes_only_one_thread(tmp_path, monkeypatch):
     released, statvfs = threading.Event(), os.statvfs
     monkeypatch.setattr(os, "statvfs", lambda path: released.wait() and statvfs(path))
-    monkeypatch.setattr(disks, "_LIMIT_S", 0.01)
-    probe, before = disks.DiskProbe(), set(threading.enumerate())
-    found = [await probe.measure({str(tmp_path): True}) for _ in range(3)]
+    probe, before = DiskProbe(), set(threading.enumerate())
+    found = [await probe.measure({str(tmp_path): True}, 0.01) for _ in range(3)]
     [thread] = set(threading.enumerate()) - before
     released.set()
     thread.join()
@@ -32,7 +31,7 @@ async def test_a_mount_that_hangs_is_named_and_takes_only_one_thread(tmp_path, m
 
 
 async def test_a_disk_that_was_unmounted_is_a_problem_until_it_is_back(tmp_path, monkeypatch):
-    probe, path = disks.DiskProbe(), str(tmp_path.resolve())
+    probe, path = DiskProbe(), str(tmp_path.resolve())
     for mounts, problem in ({path}, ""), (set(), f"{path} is no longer mounted"), ({path}, ""):
         monkeypatch.setattr(os.path, "ismount", mounts.__contains__)
         [disk] = await probe.measure({path: True})

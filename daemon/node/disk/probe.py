@@ -13,8 +13,6 @@ from msgspec.structs import replace
 
 from daemon.api.diagnosis import Disk
 
-_LIMIT_S = 1.5
-
 
 class DiskProbe:
     """A mount may hang for ever, so it uses one thread at a time, for which the agent's exit does not wait."""
@@ -25,14 +23,14 @@ class DiskProbe:
         #: the innermost mount point that each path has had.
         self._mount_points: dict[str, str] = {}
 
-    async def measure(self, paths: Mapping[str, bool]) -> tuple[Disk, ...]:
+    async def measure(self, paths: Mapping[str, bool], limit_s: float = 1.5) -> tuple[Disk, ...]:
         """One entry for each file system, with its first path. `paths`: whether each must exist."""
         if self._running is None or self._running.done():
             self._running = Future()
             self._running.set_running_or_notify_cancel()
             threading.Thread(target=self._measure, args=(paths, self._running), daemon=True).start()
         try:
-            return await asyncio.wait_for(asyncio.wrap_future(self._running), _LIMIT_S)
+            return await asyncio.wait_for(asyncio.wrap_future(self._running), limit_s)
         except TimeoutError:
             return (Disk(path=self._path, problem="its file system does not respond"),)
 
@@ -49,6 +47,7 @@ class DiskProbe:
                 continue
             disk = Disk(
                 path=path,
+                device=device,
                 free_bytes=found.f_bavail * found.f_frsize,
                 total_bytes=found.f_blocks * found.f_frsize,
                 free_inodes=found.f_favail,
