@@ -149,7 +149,7 @@ class Assessor:
 
     def _look_up_absence(self, node_id: str) -> bool:
         node = self._state.node(node_id)
-        return node is None or node.is_absent or node_id in self._state.observations.unheard_nodes
+        return node is None or node.is_absent or node_id in self._state.unheard_nodes
 
     def _restarting_ingress(self) -> str:
         """The name of an ingress node whose proxy keeps its last instances, because its agent is restarting."""
@@ -284,7 +284,7 @@ def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allo
 
 def absent_nodes(state: State) -> set[str]:
     """The ids of the nodes whose allocations may only seem healthy."""
-    return {node.id for node in state.nodes() if node.is_absent}.union(state.observations.unheard_nodes)
+    return {node.id for node in state.nodes() if node.is_absent}.union(state.unheard_nodes)
 
 
 def unrouted_checked_services(group: TaskGroup) -> set[str]:

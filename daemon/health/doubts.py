@@ -16,7 +16,7 @@ AGENT_RESTART_NS = 30 * NS_PER_S
 
 def is_doubtful(state: State, node: Node) -> bool:
     """Whether `why_in_doubt` needs to be asked about the allocations of the node."""
-    is_silent = node.is_absent or node.restart is not None or node.id in state.observations.unheard_nodes
+    is_silent = node.is_absent or node.restart is not None or node.id in state.unheard_nodes
     has_problem = any(
         name.startswith((LOST_ADDRESSES, MESH_PROBLEM, VOLUME_PROBLEM)) for name in node.attributes
     )
@@ -32,7 +32,7 @@ def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: D
     node = state.node(alloc.node_id)
     if node is None:
         return "its node is gone"
-    if node.is_absent or node.id in state.observations.unheard_nodes:
+    if node.is_absent or node.id in state.unheard_nodes:
         return f"node {node.name} does not respond"
     if node.restart is not None and deadlines.has_passed(node.restart.since_ns + AGENT_RESTART_NS):
         return f"the agent of node {node.name} has stopped"

@@ -37,7 +37,7 @@ class HealthIndex:
         self._known: dict[JobKey, _Entry] = {}
         #: the entries of huge jobs, which outlast changes.
         self._held: dict[JobKey, _Entry] = {}
-        self._observations = self._state.observations
+        self._unheard = self._state.unheard_nodes
         self._changed_nodes: set[str] = set()
         #: the jobs on each doubtful node; None: nobody has asked yet.
         self._doubtful: dict[str, set[JobKey]] | None = None
@@ -63,13 +63,11 @@ class HealthIndex:
                 self._known.pop(key, None)
 
     def refresh(self) -> int:
-        """Take in what has become known about nodes and routes. Returns the time, for `at`."""
+        """Take in what has become known about nodes. Returns the time, for `at`."""
         state = self._state
-        before, self._observations = self._observations, state.observations
-        if before is not state.observations:
-            self._changed_nodes |= set(before.unheard_nodes) ^ set(state.observations.unheard_nodes)
-            for key in (*before.route_failures, *state.observations.route_failures):
-                self._known.pop(key, None)
+        if self._unheard is not state.unheard_nodes:
+            self._changed_nodes |= self._unheard ^ state.unheard_nodes
+            self._unheard = state.unheard_nodes
         if self._doubtful is None:
             self._doubtful = {}
             self._changed_nodes = {node.id for node in state.nodes() if is_doubtful(state, node)}
@@ -123,3 +121,4 @@ def _jobs_of(changes: Changes) -> Iterator[JobKey]:
     yield from ((each.namespace, each.job_id) for each in (*rows, *changes.blocks) if each)
     yield from changes.keys_of("launches")
     yield from changes.keys_of("disruptions")
+    yield from changes.keys_of("failing_routes")

@@ -20,7 +20,15 @@ from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, DeploymentStatus, JobHealth, JobPhase, JobStatus, JobType
+from daemon.model.enums import (
+    ClientStatus,
+    DeploymentStatus,
+    EvalStatus,
+    JobHealth,
+    JobPhase,
+    JobStatus,
+    JobType,
+)
 from daemon.model.failure import Failure
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent, is_system
@@ -107,7 +115,8 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
     if any(each.missing for each in counted):
         health = JobHealth.RESTARTING if crashes and totals.running else _in_outage(job, found, totals)
         return found._replace(health=health, problem=_shortage(groups))
-    if (route := state.observations.route_failures.get(job.key)) is not None:
+    if (failing := state.table("failing_routes").get(job.key)) is not None:
+        route = max(failing.routes.values(), key=lambda each: each.is_total)
         health = JobHealth.UNHEALTHY if route.is_total else JobHealth.DEGRADED
         return found._replace(health=health, is_down=route.is_total, problem=route.text)
     if crashes:
@@ -187,7 +196,7 @@ def _in_outage(job: Job, found: Assessment, totals: GroupSummary) -> JobHealth:
     if totals.queued:
         return JobHealth.BLOCKED
     if totals.unknown:
-        return JobHealth.DEGRADED
+        return JobHealth.UNHEALTHY
     return JobHealth.FAILED if totals.failed or job.status is JobStatus.DEAD else JobHealth.BLOCKED
 
 
@@ -252,6 +261,10 @@ def _of_waiting_batch(state: State, job: Job, totals: GroupSummary, deadlines: D
     if totals.starting:
         return JobHealth.PENDING
     if totals.queued or batch.waits_in_vain(state, job, deadlines):
+        return JobHealth.BLOCKED
+    # a sysbatch job that matches no node has nothing queued
+    evals = state.evals_by_job(*job.key) if is_system(job) else ()
+    if any(each.status is EvalStatus.BLOCKED and not each.awaited for each in evals):
         return JobHealth.BLOCKED
     return JobHealth.FAILED if totals.failed else JobHealth.PENDING
 

@@ -140,6 +140,27 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     is_failing: bool = False
 
 
+class RouteFailure(Wire, frozen=True, kw_only=True):
+    """`is_total`: nearly all requests fail. `instances`: the addresses of some that it had at that time."""
+
+    text: str
+    is_total: bool = False
+    time_ns: int = 0
+    instances: tuple[str, ...] = ()
+
+
+class FailingRoutes(Wire, frozen=True, kw_only=True):
+    """The routes of a job whose requests keep failing, by id."""
+
+    namespace: str
+    job_id: str
+    routes: dict[str, RouteFailure] = {}
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return self.namespace, self.job_id
+
+
 class IngressReport(Wire, frozen=True, kw_only=True):
     """What an ingress node tells the leader."""
 

@@ -38,6 +38,7 @@ from daemon.server.drain.controller import DrainController
 from daemon.server.gc.controller import GcController
 from daemon.server.gc.rules import Ages
 from daemon.server.ingress.certificates import AskAcme, CertificateController
+from daemon.server.ingress.failure_controller import RouteFailureController
 from daemon.server.ingress.routes import RouteController
 from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
@@ -56,7 +57,6 @@ from daemon.server.volumes.repositories import Repositories
 from daemon.server.volumes.state_backups import StateBackups
 from daemon.server.wall_time.controller import WallTimeController
 from daemon.state.changes import Changes
-from daemon.state.observations import Observations
 
 C = TypeVar("C", bound=Controller)
 
@@ -107,6 +107,7 @@ class Leader:
         members = self.autopilot.health
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
+        add(RouteFailureController(context, routes))
         self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
@@ -178,7 +179,7 @@ class Leader:
     async def close(self) -> None:
         """Stop all services. Commands that are already on their way to the log may still take effect."""
         await self._scope.close()
-        self._context.state.observations = Observations()
+        self._context.state.unheard_nodes = frozenset()
         await self.evaluation.close()
 
     def _load(self) -> Load:

@@ -41,7 +41,6 @@ from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
-from daemon.state.observations import Observations
 from daemon.state.routes import Routes
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
@@ -59,7 +58,8 @@ class State:
 
     def __init__(self, tables: Tables | None = None) -> None:
         self._tables = tables or Tables()
-        self.observations = Observations()
+        #: not replicated, so no log entry may read it: silent nodes that this leader spares after an outage.
+        self.unheard_nodes: frozenset[str] = frozenset()
 
     # writing -------------------------------------------------------------------------------------------
 

@@ -29,7 +29,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.disruption import JobDisruptions
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import JobFailures
-from daemon.model.ingress import HostCertificate, IngressSettings
+from daemon.model.ingress import FailingRoutes, HostCertificate, IngressSettings
 from daemon.model.intention import Intention
 from daemon.model.job import Job, JobSource
 from daemon.model.join_token import JoinToken
@@ -206,6 +206,7 @@ class Tables:
         self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
         self.silences = table("silences", Silence, lambda row: row.key, "alerts", _FEW)
         self.lost_nodes = table("lost_nodes", LostNode, lambda row: row.id, "alerts", _FEW)
+        self.failing_routes = table("failing_routes", FailingRoutes, _job_key, "jobs", _FEW)
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)
         self.certificates = table("certificates", HostCertificate, lambda row: row.id, "ingress")

@@ -35,7 +35,7 @@ from daemon.node.volumes.steps import Steps
 from daemon.rpc.failover import Failover
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.reconcile.decision import GroupDecision
-from daemon.server.alerts import conditions
+from daemon.server.alerts import cluster_conditions, conditions
 from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
@@ -257,11 +257,11 @@ BUGS = {
         routes, "backends_of", _keep_upstreams, "route-to-superseded-volume", 20, "mixed_alone"
     ),
     "report no job": Bug(
-        conditions, "of_state", _without_alerts_of("job"), "nobody was told", 1, "alerts_short"
+        conditions, "of_jobs", _without_alerts_of("job"), "nobody was told", 1, "alerts_short"
     ),
     "report no node": Bug(
-        conditions,
-        "of_state",
+        cluster_conditions,
+        "of_nodes",
         _without_alerts_of("node"),
         "unreported-outage of node",
         40,

@@ -9,7 +9,14 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.policies import SECOND, ParameterizedConfig, PeriodicConfig, ReschedulePolicy, RestartPolicy
+from daemon.model.policies import (
+    SECOND,
+    Constraint,
+    ParameterizedConfig,
+    PeriodicConfig,
+    ReschedulePolicy,
+    RestartPolicy,
+)
 from plugins.driver import ExitResult
 from tests.sim.mixed import operations
 from tests.sim.mixed.applications import Application, as_system_job, service_job
@@ -401,6 +408,15 @@ async def test_batch_work_that_a_shutdown_cuts_off_has_failed(user):
     await user.until(lambda: user.observer.running("export"))
     await user.drain_now(*user.observer.running("export"))
     await on_call.is_told("job/default/export", "has failed(.|\n)*stopped before completing")
+
+
+@thorough
+@story(SINGLE)
+async def test_a_sysbatch_launch_that_matches_no_node(user):
+    on_call = await OnCall.begin(user)
+    job = replace(batch_job({}, policies={}, periodic=EACH_MINUTE), type=JobType.SYSBATCH)
+    await user.run_job(replace(job, constraints=(Constraint(l_target="${node.class}", r_target="none"),)))
+    await on_call.is_told("launch/default/export/", "cannot be placed(.|\n)*node", within_s=140)
 
 
 # ---- machines ----

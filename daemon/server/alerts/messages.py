@@ -70,7 +70,7 @@ def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
     if _is_gone(state, alert):
         return ("It was removed from the cluster.",)
     if (node := state.node(alert.node_id)) is not None and node.lost:
-        return (f"The node is {node.status}.",)
+        return (f"The node is still {node.status}.",)
     if job is not None and not job.stop and not any(group.count for group in job.task_groups):
         return ("The job was scaled to 0.",)
     if (

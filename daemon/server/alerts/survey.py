@@ -18,6 +18,7 @@ from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
 from daemon.server.alerts import cluster_conditions
 from daemon.server.context import ServerContext
+from daemon.state.state import State
 
 log = logging.getLogger("encamp.alerts")
 
@@ -39,6 +40,14 @@ class _Agent(NamedTuple):
         return "" if self.is_server else self.id
 
 
+def _reported_tokens(state: State) -> dict[str, int]:
+    """Those that an earlier leader has reported stay in use, although the server that knew this may be gone."""
+    alerts = (row.alert for row in state.table("reported").values())
+    since_ns = {alert.id: alert.since_ns for alert in alerts if alert.id.startswith("cluster/token/")}
+    accessors = (token.accessor_id for token in state.acl.tokens.values()) if since_ns else ()
+    return {each: since_ns[id_] for each in accessors if (id_ := f"cluster/token/{each[:8]}") in since_ns}
+
+
 class Survey:
     """One for each leadership."""
 
@@ -56,7 +65,7 @@ class Survey:
         self._of_agents: dict[_Agent, tuple[Alert, ...]] = {}
         self._of_silence: dict[_Agent, tuple[Alert, ...]] = {}
         #: by accessor: when a token that expires was last presented to any server.
-        self._token_use: dict[str, int] = {}
+        self._token_use = _reported_tokens(context.state)
         #: the names of the agents that have not responded to this leader yet.
         self._unexamined: set[str] = set()
         self._alerts: list[Alert] = []
@@ -69,11 +78,6 @@ class Survey:
 
     def is_undecided(self, alert: Alert) -> bool:
         """Whether this leader lacks the facts that have led an earlier one to the alert."""
-        if alert.id.startswith("cluster/token/"):
-            prefix = alert.id.rpartition("/")[2]
-            return any(
-                token.accessor_id.startswith(prefix) for token in self._context.state.acl.tokens.values()
-            )
         names = self._unexamined.intersection(alert.id.split("/"))
         return any(alert.id in cluster_conditions.ids_of_agent(name) for name in names)
 

@@ -23,7 +23,15 @@ from daemon.model.authority import HTTPS
 from daemon.model.base import encode
 from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import InvalidInput
-from daemon.model.ingress import Frontend, IngressConfig, IngressReport, KeyPair, Transport, Upstream
+from daemon.model.ingress import (
+    Frontend,
+    IngressConfig,
+    IngressReport,
+    KeyPair,
+    RouteFailure,
+    Transport,
+    Upstream,
+)
 from daemon.model.node import Node
 from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
 from daemon.rpc.address import parse_address
@@ -31,19 +39,17 @@ from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.ingress.backends import Backend, backends_of, by_route
+from daemon.server.ingress.failures import current_failure
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
-from daemon.state.observations import RouteFailure
 from plugins.loops import keep_running
 
 CLIENT_ID = f"{MESH}/"
 #: a node that is so much later than it has announced counts as silent.
 _LATE_S = 10.0
 _SETTINGS = frozenset(("ingress", "policies", "authorities", "keys"))
-#: how long a node may take to load a configuration, and how often failing routes are looked at.
-_LOAD_S, _FAILING_S = 30.0, 1.0
-#: a route with this share of errors is unavailable.
-_TOTAL_SHARE = 0.9
+#: how long a node may take to load a configuration.
+_LOAD_S = 30.0
 
 
 class Served(NamedTuple):
@@ -57,23 +63,6 @@ class Served(NamedTuple):
     problem: str = ""
     #: where a variable's certificate is kept, so that a mistake in its renewal does not take it away.
     copy_id: str = ""
-
-
-def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
-    """Of the route's recent requests on all ingress nodes."""
-    rates = [report.error_rates[route_id] for report in reports if route_id in report.error_rates]
-    return sum(rate.errors for rate in rates) / max(1, sum(rate.requests for rate in rates))
-
-
-def route_failure(route_id: str, reports: Sequence[IngressReport]) -> RouteFailure | None:
-    """None unless the route's requests keep failing on some ingress node."""
-    if not any(route_id in each.error_rates and each.error_rates[route_id].is_failing for each in reports):
-        return None
-    share = error_share(route_id, reports)
-    # without its age, which would make each report a change
-    errors = (each.errors[route_id].split(" ago, ", 1)[-1] for each in reports if route_id in each.errors)
-    cause = next(errors, "the instances respond with a 5xx status")
-    return RouteFailure(f"{share:.0%} of the requests for {route_id} fail ({cause})", share >= _TOTAL_SHARE)
 
 
 def _version(value: Any) -> str:
@@ -158,25 +147,8 @@ class RouteController(Controller):
         """A fault here must not end the server."""
         await keep_running("routes", super().run)
 
-    async def reconcile(self) -> float | None:
-        """Also tell the health of jobs about their failing routes."""
+    async def reconcile(self) -> None:
         self.refresh()
-        state = self._context.state
-        reports = [report for node, report in self.nodes() if report and self.is_approved(node)]
-        failing = {id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing}
-        failures: dict[tuple[str, str], RouteFailure] = {}
-        for id_ in sorted(failing & self.backends.keys()):
-            claim = self.backends[id_].claim
-            if (failure := route_failure(id_, reports)) is not None:
-                known = failures.get((claim.namespace, claim.job_id))
-                failures[claim.namespace, claim.job_id] = known if known and known.is_total else failure
-        for id_, problem in self.problems.items():
-            claim = self.backends[id_].claim
-            refusal = RouteFailure(f"route {id_}: {problem}", is_total=False)
-            failures.setdefault((claim.namespace, claim.job_id), refusal)
-        if failures != state.observations.route_failures:
-            state.observations = state.observations._replace(route_failures=failures)
-        return _FAILING_S if failing else None
 
     def refresh(self) -> None:
         """Bring the attributes up to date. Raises: EncampError, if secrets cannot be decrypted."""
@@ -318,8 +290,13 @@ class RouteController(Controller):
             self._behind.pop(node_id, None)
         elif node_id not in self._behind or self._behind[node_id][1] != report.version:
             self._behind[node_id] = now_s, report.version
-        if any(rate.is_failing for rate in report.error_rates.values()):
-            self.wake()
+
+    def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
+        """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""
+        claim = backend.claim
+        row = self._context.state.table("failing_routes").get((claim.namespace, claim.job_id))
+        stored = row.routes.get(claim.route.id) if row is not None else None
+        return current_failure(backend, reports, stored, self._context.clock.now_ns())
 
     def is_stuck(self, node_id: str) -> bool:
         """Whether the node has kept an outdated configuration for longer than loading one takes."""

@@ -16,7 +16,8 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
 from daemon.server.ingress.backends import Backend, address_of
-from daemon.server.ingress.routes import RouteController, error_share, route_failure
+from daemon.server.ingress.failures import error_share
+from daemon.server.ingress.routes import RouteController
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -126,7 +127,7 @@ class Status:
         problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
         problems += self._unreachable(backend)
         reports = [report for _, report in self._reports]
-        failure = route_failure(route.id, reports) if instances else None
+        failure = self._routes.failure_of(backend, reports) if instances else None
         if failure is not None:
             problems.append(f"{failure.text}; see `encamp job logs -stderr {shlex.quote(claim.job_id)}`")
         is_pending, certificate = not all(each.current for each in working), None
@@ -225,7 +226,9 @@ class Status:
             yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
         if problem := self._unavailability(backend, health, is_unserved=is_unserved):
             yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
-        if _instances(backend) and (failure := route_failure(id_, [report for _, report in self._reports])):
+        if _instances(backend) and (
+            failure := self._routes.failure_of(backend, [report for _, report in self._reports])
+        ):
             yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
 
     def _unavailability(self, backend: Backend, health: Assessment | None, *, is_unserved: bool) -> str:

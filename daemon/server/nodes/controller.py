@@ -142,8 +142,8 @@ class HeartbeatController(Controller):
         late_s = loop.time() - self._idle_since_s - 2 * INTERVAL_S
         beats.credit(max(late_s, self.arrivals.excused_s(now_s, beats.interval_s)))
         state = self._context.state
-        if (unheard := frozenset(beats.spared(now_s))) != state.observations.unheard_nodes:
-            state.observations = state.observations._replace(unheard_nodes=unheard)
+        if (unheard := frozenset(beats.spared(now_s))) != state.unheard_nodes:
+            state.unheard_nodes = unheard
         reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
         await self._mark_all(beats.expired(now_s), reason)
         reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"

@@ -244,6 +244,8 @@ def _headline(job: Job, groups: list[GroupWhy], found: Assessment, *, behind: bo
         return f"{many(missing, 'allocation')} missing in {where}."
     if found.available + found.expected < found.wanted and found.problem:
         return f"{found.health}: {found.problem}."
+    if found.health is JobHealth.BLOCKED:
+        return f"{where} cannot be placed on any node."
     if any(group.metric for group in bad):
         failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
         return f"all allocations are running, but {where} {failure}."

@@ -101,7 +101,7 @@ def with_deployment(
         and alloc.deployment_status.healthy is False
         and (cause := cause_of(alloc))
     ]
-    if is_complete and not unhealthy:
+    if is_complete and not unhealthy and deployment.status != DeploymentStatus.PAUSED:
         return found
     line = _progress(state, deployment, group, now_ns)
     return replace(found, lines=(*found.lines, *unhealthy[:UNHEALTHY_MAX], line))

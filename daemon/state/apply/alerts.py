@@ -23,6 +23,7 @@ from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.alerts import (
     AlertsReport,
+    FailingRoutesPut,
     LeaderAlive,
     LostNodesDismiss,
     NotifierAttempt,
@@ -125,6 +126,16 @@ def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
     if gap_ns > OUTAGE_NS:
         row = replace(row, outage_ns=gap_ns, outage_end_ns=command.day_ns)
     draft.put(draft.tables.uptime, replace(row, alive_ns=draft.time_ns, alive_day_ns=command.day_ns))
+
+
+@applies(FailingRoutesPut)
+def apply_failing_routes(draft: Draft, command: FailingRoutesPut) -> None:
+    """A row without routes is removed."""
+    for row in command.rows:
+        if row.routes:
+            draft.put(draft.tables.failing_routes, row)
+        else:
+            draft.remove(draft.tables.failing_routes, row.key)
 
 
 @applies(LostNodesDismiss)

@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from daemon.model.acl import Sealed
 from daemon.model.alert import ALERTS_SINCE, OUTAGES_SINCE, Message, Notifier, Reported, Silence
+from daemon.model.ingress import FailingRoutes
 from daemon.state.commands.base import Command
 
 
@@ -72,3 +73,11 @@ class LeaderAlive(Command, frozen=True, kw_only=True):
     #: the time of day. It counts only for the first entry of a leader: cluster time stands still without servers.
     day_ns: int = 0
     is_first: bool = False
+
+
+class FailingRoutesPut(Command, frozen=True, kw_only=True):
+    """Replace the failing routes of some jobs."""
+
+    since: ClassVar[int] = OUTAGES_SINCE
+
+    rows: tuple[FailingRoutes, ...]

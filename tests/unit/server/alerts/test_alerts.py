@@ -413,7 +413,10 @@ async def test_a_token_in_use_is_reported_before_it_expires(kit, got):
     assert await got.within(100) == [{id_: "firing"}]
     assert "'ci' is in use, and expires" in got.messages[0]["title"]
     assert token.secret_id not in str(got.messages)
-    assert await got.within(400) == [], "its expiry is no recovery"
+    kit.server.acl.token_use.clear()
+    await kit.server.without_services(lambda: asyncio.sleep(0))
+    assert await got.within(400) == [], "neither a new leader nor its expiry is a recovery"
+    assert [each.id for each in (await do(kit, api.ALERT_LIST)).alerts] == [id_]
 
 
 async def test_a_refused_commit_is_reported_and_quoted_only_to_readers_of_its_record(kit, got):

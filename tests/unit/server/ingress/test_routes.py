@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.config.settings import ServerSettings
+from daemon.health.index import HealthIndex
 from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
@@ -23,6 +24,7 @@ from daemon.model.service import Health, Service, ServiceInstance
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
+from daemon.state.state import State
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.ingress import certificate, routed
 from tests.support.serverkit import Kit, make_job
@@ -332,7 +334,12 @@ async def test_all_views_show_a_route_whose_requests_fail(kit, errors, route, he
     assert f"{errors}% of the requests" in (await kit.do(api.JOB_WHY, id="shop")).headline
     alerts = {each.id: each.critical for each in (await kit.do(api.ALERT_LIST)).alerts}
     assert alerts == dict.fromkeys(["job/default/shop", f"route/{HOST}/errors"], errors == 100)
+    # as after a restart of the ingress node's agent, which has seen no request since
     await kit.watch(report=report)
+    assert (await kit.route(100)).status == route
+    follower = State.restore(kit.server.context.state.snapshot().pieces())
+    assert HealthIndex(follower, time_ns).jobs()["default", "shop"].health == health
+    await kit.watch(report=replace(report, error_rates={HOST: ErrorRate(requests=3)}))
     assert (await kit.route(2)).status == "ready"
     assert (await kit.do(api.JOB_LIST)).jobs[0].health == "healthy"
 

@@ -1,0 +1,64 @@
+"""The controller that stores which routes are failing, for the health of their jobs."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+
+from daemon.model.ingress import FailingRoutes, RouteFailure
+from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
+from daemon.server.ingress.routes import RouteController
+from daemon.state.changes import Changes
+from daemon.state.commands import FailingRoutesPut
+from daemon.state.job_index import JobKey
+
+_INTERVAL_S = 1.0
+
+
+class RouteFailureController(Controller):
+    """Idle without routes. It is apart from `RouteController`, which must never wait for the log."""
+
+    topics = ("jobs",)
+    log = logging.getLogger("encamp.ingress")
+    failure = "recording the failures of routes failed and will be retried"
+
+    def __init__(self, context: ServerContext, routes: RouteController) -> None:
+        super().__init__(context)
+        self._routes = routes
+        self._is_idle = True
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for the first route."""
+        if self._is_idle and self._context.state.routes.claims:
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        state = self._context.state
+        stored = {row.key: row.routes for row in state.table("failing_routes").values()}
+        self._is_idle = not (stored or state.routes.claims)
+        if self._is_idle:
+            return None
+        found = self._failing({id_ for routes in stored.values() for id_ in routes})
+        changed = [key for key in sorted(stored.keys() | found.keys()) if stored.get(key) != found.get(key)]
+        if changed and state.feature_level >= FailingRoutesPut.since:
+            rows = tuple(
+                FailingRoutes(namespace=key[0], job_id=key[1], routes=found.get(key, {})) for key in changed
+            )
+            await self._context.propose(FailingRoutesPut(time_ns=self._context.clock.now_ns(), rows=rows))
+        return _INTERVAL_S
+
+    def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
+        routes = self._routes
+        routes.refresh()
+        reports = [report for node, report in routes.nodes() if report and routes.is_approved(node)]
+        reported = {id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing}
+        found: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
+        for id_ in sorted({*reported, *stored_ids, *routes.problems} & routes.backends.keys()):
+            backend = routes.backends[id_]
+            failure = routes.failure_of(backend, reports)
+            if problem := routes.problems.get(id_):
+                failure = RouteFailure(text=f"route {id_}: {problem}")
+            if failure is not None:
+                found[backend.claim.namespace, backend.claim.job_id][id_] = failure
+        return dict(found)

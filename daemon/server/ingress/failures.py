@@ -1,0 +1,58 @@
+"""Decides from the reports of the ingress nodes which routes are failing. Pure.
+
+Theory: only the beginning and the end of a failure are written to the log, so that every server and the next leader
+know of it. An end needs evidence, which the silence of an ingress node is not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from daemon.model.base import NS_PER_S
+from daemon.model.ingress import ErrorRate, IngressReport, RouteFailure
+from daemon.server.ingress.backends import Backend
+
+#: a route with this share of errors is unavailable.
+_TOTAL_SHARE = 0.9
+#: the stored share is updated this often, and a failure is forgotten after so long without a report of it.
+_UPDATE_NS, _KEPT_NS = 60 * NS_PER_S, 1800 * NS_PER_S
+_INSTANCES_MAX = 20
+
+
+def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
+    """Of the route's recent requests on all ingress nodes."""
+    rates = _rates(route_id, reports)
+    return sum(rate.errors for rate in rates) / max(1, sum(rate.requests for rate in rates))
+
+
+def current_failure(
+    backend: Backend, reports: Sequence[IngressReport], stored: RouteFailure | None, now_ns: int
+) -> RouteFailure | None:
+    """`stored` itself, if that is still good enough."""
+    route_id = backend.claim.route.id
+    rates = _rates(route_id, reports)
+    is_failing = any(rate.is_failing for rate in rates)
+    if not backend.upstreams or not (is_failing or stored):
+        return None
+    instances = [f"{each.address}:{each.port}" for each in backend.upstreams]
+    if stored is not None and not is_failing:
+        has_recovered = any(rate.errors < rate.requests for rate in rates)
+        is_replaced = set(instances).isdisjoint(stored.instances)
+        return None if has_recovered or is_replaced or now_ns > stored.time_ns + _KEPT_NS else stored
+    share = error_share(route_id, reports)
+    is_total = share >= _TOTAL_SHARE
+    if stored is not None and now_ns < stored.time_ns + _UPDATE_NS and (stored.is_total or not is_total):
+        return stored
+    # without its age, which would soon be wrong
+    errors = (each.errors[route_id].split(" ago, ", 1)[-1] for each in reports if route_id in each.errors)
+    cause = next(errors, "the instances respond with a 5xx status")[:200]
+    return RouteFailure(
+        text=f"{share:.0%} of the requests for {route_id} fail ({cause})",
+        is_total=is_total,
+        time_ns=now_ns,
+        instances=tuple(instances[:_INSTANCES_MAX]),
+    )
+
+
+def _rates(route_id: str, reports: Sequence[IngressReport]) -> list[ErrorRate]:
+    return [report.error_rates[route_id] for report in reports if route_id in report.error_rates]
