@@ -123,6 +123,8 @@ class Uptime(Wire, frozen=True, kw_only=True):
     alive_day_ns: int
     outage_ns: int = 0
     outage_end_ns: int = 0
+    #: by id: when conditions began that are not reported yet, in the cluster's time.
+    pending: dict[str, int] = {}
 
 
 class Notifier(Wire, frozen=True, kw_only=True):

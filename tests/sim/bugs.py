@@ -23,6 +23,7 @@ from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import deltas, view
 from daemon.health.budget import Budget
+from daemon.health.census import Census
 from daemon.model.plan import PlanResult
 from daemon.model.volume import Step
 from daemon.node import allocations
@@ -258,6 +259,9 @@ BUGS = {
     ),
     "report no job": Bug(
         conditions, "of_jobs", _without_alerts_of("job"), "nobody was told", 1, "alerts_short"
+    ),
+    "take every instance for expected": Bug(
+        Census, "missing", lambda real: 0, "unreported-outage", 40, "mixed_alone", first_seed=12
     ),
     "report no node": Bug(
         cluster_conditions,

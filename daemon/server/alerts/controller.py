@@ -66,8 +66,9 @@ class AlertController(Controller):
         self.reset()
 
     def reset(self) -> None:
-        """Forget all timers and examinations."""
-        self._tracker = Tracker()
+        """Forget all examinations, and the timers that are not stored."""
+        uptime = self._context.state.table("uptime").get("")
+        self._tracker = Tracker(uptime.pending if uptime is not None else None)
         self._groupings: dict[str, Grouping] = {}
         #: a rule has failed in the last pass, so the absence of an alert says nothing.
         self._is_incomplete = False
@@ -207,7 +208,11 @@ class AlertController(Controller):
         is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
         if is_due and state.feature_level >= LeaderAlive.since:
             day_ns = self._context.clock.wall_ns()
-            await self._context.propose(LeaderAlive(time_ns=now_ns, day_ns=day_ns, is_first=self._is_new))
+            await self._context.propose(
+                LeaderAlive(
+                    time_ns=now_ns, day_ns=day_ns, is_first=self._is_new, pending=self._tracker.pending
+                )
+            )
             self._is_new = False
 
     def _failing_sets(self) -> list[Alert]:

@@ -1,22 +1,24 @@
 """Decides what a notifier has to report, and when. Pure.
 
 Theory: the state records what each notifier has last said about each alert. The difference from the current alerts is
-the next message, so a new leader continues where the old one stopped. Only timers are in memory: an election restarts
-them, which can delay a message but not lose it.
+the next message, so a new leader continues where the old one stopped. The timers are in memory, and those that still run
+are stored now and then, so that frequent elections cannot put a message off for ever.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 
 from msgspec.structs import replace
 
 from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier
 from daemon.model.base import NS_PER_S
 
-#: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to MEMORY_NS.
-CLEAR_NS = 15 * NS_PER_S
+#: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to CLEAR_MAX_NS.
+CLEAR_NS, CLEAR_MAX_NS = 15 * NS_PER_S, 240 * NS_PER_S
+#: how long after its end a condition that returns counts as a relapse.
 MEMORY_NS = 3600 * NS_PER_S
 #: how long an end is remembered while messages wait: a paging service needs those that no message lists.
 _UNDELIVERED_NS = 7 * 24 * 3600 * NS_PER_S
@@ -31,7 +33,7 @@ RELAPSE_NS, REJECTED_NS = 60 * NS_PER_S, 120 * NS_PER_S
 #: a critical alert is sent again when it has been only a warning for this long.
 BETTER_NS = 120 * NS_PER_S
 #: limits the size of a log entry.
-CHANGES_MAX = 2000
+CHANGES_MAX, _PENDING_MAX = 2000, 100
 
 
 def silenced_until(silences: Iterable[Silence], alert: Alert) -> int:
@@ -60,7 +62,11 @@ class Span:
 class Tracker:
     """The current alerts, and how long each has lasted."""
 
-    def __init__(self) -> None:
+    def __init__(self, inherited: Mapping[str, int] | None = None) -> None:
+        """`inherited`: the `pending` of the previous leader."""
+        self._inherited = inherited or {}
+        #: when some of the conditions began that no notifier has reported yet.
+        self.pending = dict(self._inherited)
         self.alerts: dict[str, Alert] = {}
         self.spans: dict[str, Span] = {}
         self.now_ns = self.day_ns = 0
@@ -84,7 +90,9 @@ class Tracker:
         open_ = {each.alert.id: each.alert for each in reported if each.alert.status == "firing"}
         for id_, alert in (self.alerts | open_).items():
             if alert.status == "firing" and id_ not in self.spans:
-                self.spans[id_] = Span(replace(alert, since_ns=alert.since_ns or day_ns), now_ns, now_ns)
+                first_ns = self._inherited.get(id_, now_ns)
+                since_ns = alert.since_ns or day_ns - (now_ns - first_ns)
+                self.spans[id_] = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
                 if id_ in open_ and alert.critical:
                     # an earlier leader has reported this outage
                     self.spans[id_].critical_first_ns = 1
@@ -102,6 +110,9 @@ class Tracker:
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
                 del self.spans[id_]
         self.now_ns, self.day_ns = now_ns, day_ns
+        self._inherited = {}
+        unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
+        self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
 
     def news(
         self, notifier: StoredNotifier, said: Mapping[str, Reported], silences: Sequence[Silence]
@@ -124,7 +135,7 @@ class Tracker:
         for id_, old in said.items():
             if old.alert.status == "firing" and notifier.spec.wants(old.alert):
                 absent_ns = self.now_ns - self.spans[id_].last_ns
-                if absent_ns >= min(MEMORY_NS, CLEAR_NS * 4**old.relapses):
+                if absent_ns >= min(CLEAR_MAX_NS, CLEAR_NS * 4**old.relapses):
                     ended = replace(old.alert, status="resolved")
                     due[id_] = replace(old, alert=ended, time_ns=self.now_ns, is_rejected=False)
         # what was rejected may be so again, and must not take other news with it

@@ -73,6 +73,8 @@ class LeaderAlive(Command, frozen=True, kw_only=True):
     #: the time of day. It counts only for the first entry of a leader: cluster time stands still without servers.
     day_ns: int = 0
     is_first: bool = False
+    #: as in `Uptime`.
+    pending: dict[str, int] = {}
 
 
 class FailingRoutesPut(Command, frozen=True, kw_only=True):

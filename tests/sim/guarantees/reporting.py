@@ -11,7 +11,7 @@ from tests.sim.guarantees.timeline import CLUSTER
 #: the `after` of the notifier.
 AFTER_S = 15.0
 #: as docs/manual/alerts.md says: how long a message may wait for further news, and how long a condition must be
-#: absent before it is resolved. Each relapse quadruples the latter.
+#: absent before it is resolved. Each of two relapses quadruples the latter.
 _GATHER_S = 60.0
 _CLEAR_S = 15.0
 _REPORT_S = NOTICE_S + AFTER_S + _GATHER_S
@@ -169,7 +169,7 @@ class ReportingChecker:
         if self._had_cause(alert, recently_s) or self._outages.last_short_s[subject] > recently_s:
             self._justified_s[id_] = observer.now_s
         since_s = self._justified_s[id_]
-        if observer.now_s - since_s > _CLEAR_S * 4 ** self._receiver.relapses(id_) + _GATHER_S:
+        if observer.now_s - since_s > _CLEAR_S * 4 ** min(2, self._receiver.relapses(id_)) + _GATHER_S:
             message = f'"{alert["summary"]}" is not resolved, although its cause has ended'
             during = self._during(subject, since_s, self._shown.get(subject))
             observer.report(2, "unreported-recovery", subject, message, since_s=since_s, during=during)

@@ -493,3 +493,12 @@ async def test_a_broken_rule_is_reported_and_neither_silences_nor_resolves_other
     assert await got.within(120) == [
         {"cluster/alerts": "firing", "deployment/default/encamp/apply/site": "firing"}
     ]
+
+
+async def test_frequent_elections_do_not_put_a_message_off(kit, got):
+    await notifier(kit)
+    await kit.run(make_job())
+    for _ in range(3):
+        await got.within(30)
+        await kit.server.without_services(lambda: asyncio.sleep(0))
+    assert [each["counts"] for each in got.messages] == [{"firing": 1}]
