@@ -125,7 +125,10 @@ class GroupCensus:
                 census.failing.append(alloc)
         live_ids = {alloc.id for alloc in live} if changing else ()
         for alloc, status in changing:
-            self._deadlines.check_again_in(_RECHECK_NS)
+            # the assessor's deadline is later than this one only after a restart or a slow launch
+            is_fresh = not self._deadlines.has_passed(alloc.create_time_ns + self._start_limit_ns)
+            if status is Availability.STOPPING or not is_fresh:
+                self._deadlines.check_again_in(_RECHECK_NS)
             if alloc.overlaps in live_ids:
                 continue  # it fills no gap, so it must not make up for another instance that fails
             if status is Availability.STOPPING:

@@ -68,8 +68,8 @@ class Transitions:
         usual_ns = self._start_time_ns(alloc)
         if not is_group_down or usual_ns is None:
             return True
-        if any(_last_run_ns(task) < usual_ns for task in restarted):
-            return False  # it is restarted faster than it can come up
+        if any(_last_run_ns(task) < usual_ns + _STALL_NS for task in restarted):
+            return False  # it may be restarted faster than it can come up
         return not self._is_slower_than(usual_ns, max(task.last_restart_ns for task in restarted))
 
     def _is_planned_replacement(self, alloc: Allocation, is_group_down: bool) -> bool:

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple
 
-from daemon.model.ingress import ErrorRate
+from daemon.model.ingress import ErrorRate, Requests
 
 _WINDOW_S, _KEPT_S = 30.0, 1800.0
 _REQUESTS_MIN = 10
 #: a route fails if so many requests, and this share, have failed, and not only in one burst.
 _ERRORS_MIN, _SHARE_MIN, _BURST_S = 3, 0.2, 10.0
+#: a route that used to respond quickly hangs if requests have arrived so often, over so long, and none has ended.
+_ARRIVALS_MIN, _HANG_S, _QUICK_US = 6, 25.0, 5_000_000
 
 
 class _Sample(NamedTuple):
@@ -29,6 +31,25 @@ class ErrorWindow:
 
     def __init__(self) -> None:
         self._samples: deque[_Sample] = deque()
+        self._was_quick = False
+        #: since a request has last ended: how often others have arrived, and when first and last.
+        self._arrivals = 0
+        self._first_arrival_s = self._last_arrival_s = 0.0
+
+    def note_arrivals(self, now_s: float, ended: Requests | None, *, has_arrivals: bool) -> None:
+        """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
+        if ended is not None:
+            _, _, timed, _, longest_us = ended
+            if self._arrivals >= _ARRIVALS_MIN:
+                self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
+            self._was_quick = timed > 0 and longest_us < _QUICK_US
+        if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
+            self._arrivals = 0
+        if ended is None and has_arrivals:
+            if not self._arrivals:
+                self._first_arrival_s = now_s
+            self._last_arrival_s = now_s
+            self._arrivals += 1
 
     def add(self, now_s: float, requests: int, errors: int, abandoned: int) -> None:
         """`errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response."""
@@ -37,13 +58,16 @@ class ErrorWindow:
         self._samples = deque(self._latest(now_s, _WINDOW_S))
 
     def rate(self, now_s: float) -> ErrorRate:
+        waited_s = self._last_arrival_s - self._first_arrival_s
+        if self._was_quick and self._arrivals >= _ARRIVALS_MIN and waited_s >= _HANG_S:
+            return ErrorRate(requests=self._arrivals, errors=self._arrivals, is_failing=True, hangs=True)
         samples = self._samples
         requests = sum(each.requests for each in samples)
-        # some long polls are abandoned all the time, so those count only if most requests fail
-        are_most = 2 * sum(each.errors + each.abandoned for each in samples) > requests
+        # some long polls are abandoned all the time, so those count only if over a quarter of the requests fail
+        are_many = 4 * sum(each.errors + each.abandoned for each in samples) > requests
 
         def failed(sample: _Sample) -> int:
-            return min(sample.requests, sample.errors + sample.abandoned) if are_most else sample.errors
+            return min(sample.requests, sample.errors + sample.abandoned) if are_many else sample.errors
 
         errors = sum(map(failed, samples))
         times = [each.time_s for each in samples if failed(each)]

@@ -31,6 +31,8 @@ class Report(Wire, frozen=True, kw_only=True):
     unforwarded: dict[str, int] = {}
     #: those that a waiting client or the responding instance has given up.
     abandoned: dict[str, int] = {}
+    #: the pools for which requests have arrived in that time.
+    asked_pools: tuple[str, ...] = ()
     seconds: float = 0.0
     #: why Caddy has exited in that time, if it has.
     crash: str = ""

@@ -68,6 +68,10 @@ class Upstreams:
         #: address -> the probes since its last response.
         self._silent: dict[str, int] = {}
 
+    def asked_since(self, time_s: float) -> tuple[str, ...]:
+        """The pools for which requests have arrived. Caddy's log has a request only when it has ended."""
+        return tuple(name for name, at_s in self._asked.items() if at_s >= time_s)
+
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Respond to one query."""
         with suppress(OSError, EOFError, ValueError, IndexError, dns.exception.DNSException):

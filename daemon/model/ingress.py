@@ -138,6 +138,8 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     requests: int = 0
     errors: int = 0
     is_failing: bool = False
+    #: requests arrive, and none ends.
+    hangs: bool = False
 
 
 class RouteFailure(Wire, frozen=True, kw_only=True):
@@ -146,6 +148,7 @@ class RouteFailure(Wire, frozen=True, kw_only=True):
     text: str
     is_total: bool = False
     time_ns: int = 0
+    job_version: int = 0
     instances: tuple[str, ...] = ()
 
 

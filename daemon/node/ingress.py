@@ -174,6 +174,7 @@ class NodeIngress:
         """A route without instances is known to fail, and new instances begin with a clean record."""
         before, self._windows = self._windows, {}
         now_s = monotonic()
+        asked = set(report.asked_pools)
         for frontend in self._table.config.frontends:
             id_ = frontend.route.id
             instances = set(self._table.pools.get(frontend.pool, ()))
@@ -182,12 +183,9 @@ class NodeIngress:
                 window = ErrorWindow()
             else:
                 new = report.requests.get(id_, Requests())
-                window.add(
-                    now_s,
-                    new.total - report.unforwarded.get(id_, 0),
-                    new.errors,
-                    report.abandoned.get(id_, 0),
-                )
+                forwarded = new.total - report.unforwarded.get(id_, 0)
+                window.note_arrivals(now_s, new if forwarded else None, has_arrivals=frontend.pool in asked)
+                window.add(now_s, forwarded, new.errors, report.abandoned.get(id_, 0))
             self._windows[id_] = window, instances
         rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
         return {id_: rate for id_, rate in rates.items() if rate.requests}

@@ -46,7 +46,7 @@ class Machine:
             config.state_path,
         )
         self.volumes = VolumePlugins(config)
-        self.volume_probe = DiskProbe()
+        self.volume_probe = DiskProbe(config.state_path / "mounts.json")
         self.networks = AllNetworks(config)
         self.clock = NodeClock()
         self.prober = Prober()

@@ -316,12 +316,15 @@ async def test_the_only_instance_does_not_come_up_as_it_did_before(user, order):
 
 
 @thorough
-@story(dataclasses.replace(SINGLE, start_s=30))
+@story(SINGLE)
 async def test_an_instance_that_is_restarted_faster_than_it_starts(user):
     on_call = await OnCall.begin(user)
     for _ in range(6):
+        before = user.tasks
         await restart_allocation(user)
-        await asyncio.sleep(19)
+        await user.until(lambda before=before: user.tasks and user.tasks != before)
+        user.tasks[0].hang()
+        await asyncio.sleep(14)
     await on_call.is_told(JOB, "0 of 1", within_s=1, severity="critical")
 
 

@@ -7,21 +7,33 @@ import os
 import threading
 from collections.abc import Mapping
 from concurrent.futures import Future
+from contextlib import suppress
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 
 from daemon.api.diagnosis import Disk
+from plugins.private import replace_private_file
+
+
+class _Seen(msgspec.Struct, frozen=True):
+    """What a directory has had: its innermost mount point, and a file system that could be written."""
+
+    mount_point: str
+    was_writable: bool = False
 
 
 class DiskProbe:
     """A mount may hang for ever, so it uses one thread at a time, for which the agent's exit does not wait."""
 
-    def __init__(self) -> None:
+    def __init__(self, memory: Path | None = None) -> None:
+        """`memory`: the file that tells the next agent what this one has seen."""
+        self._memory = memory
         self._running: Future[tuple[Disk, ...]] | None = None
         self._path = ""
-        #: the innermost mount point that each path has had.
-        self._mount_points: dict[str, str] = {}
+        self._seen: dict[str, _Seen] = {}
+        self._stored: dict[str, _Seen] | None = None
 
     async def measure(self, paths: Mapping[str, bool], limit_s: float = 1.5) -> tuple[Disk, ...]:
         """One entry for each file system, with its first path. `paths`: whether each must exist."""
@@ -36,7 +48,9 @@ class DiskProbe:
 
     def _measure(self, paths: Mapping[str, bool], result: Future[tuple[Disk, ...]]) -> None:
         disks: dict[object, Disk] = {}
-        self._mount_points = {path: each for path, each in self._mount_points.items() if path in paths}
+        if self._stored is None:
+            self._seen = self._stored = self._load()
+        self._seen = {path: each for path, each in self._seen.items() if path in paths}
         for path, must_exist in paths.items():
             self._path = path
             try:
@@ -54,17 +68,32 @@ class DiskProbe:
                 total_inodes=found.f_files,
                 problem=self._problem(path, found) if must_exist else "",
             )
+            if found.f_flag & os.ST_RDONLY and not disk.problem:
+                continue  # an image, such as a squashfs, is always full
             # a directory with a project quota has a size of its own
             key = device, disk.total_bytes, disk.problem
             disks[key] = replace(disks[key], others=(*disks[key].others, path)) if key in disks else disk
+        if self._memory is not None and self._seen != self._stored:
+            with suppress(OSError):  # the next measurement tries again
+                replace_private_file(self._memory, msgspec.json.encode(self._seen), sync=True)
+                self._stored = self._seen
         result.set_result(tuple(disks.values()))
+
+    def _load(self) -> dict[str, _Seen]:
+        try:
+            return (
+                msgspec.json.decode(self._memory.read_bytes(), type=dict[str, _Seen]) if self._memory else {}
+            )
+        except (OSError, ValueError, msgspec.DecodeError):
+            return {}
 
     def _problem(self, path: str, found: os.statvfs_result) -> str:
         mount_point = os.path.realpath(path)
         while mount_point != "/" and not os.path.ismount(mount_point):
             mount_point = os.path.dirname(mount_point)
-        former = self._mount_points.get(path, mount_point)
-        if Path(mount_point) in Path(former).parents:
-            return f"{former} is no longer mounted"
-        self._mount_points[path] = mount_point
-        return "its file system is read-only" if found.f_flag & os.ST_RDONLY else ""
+        former = self._seen.get(path, _Seen(mount_point))
+        if Path(mount_point) in Path(former.mount_point).parents:
+            return f"{former.mount_point} is no longer mounted"
+        is_writable = not found.f_flag & os.ST_RDONLY
+        self._seen[path] = _Seen(mount_point, is_writable or former.was_writable)
+        return "its file system has become read-only" if former.was_writable and not is_writable else ""

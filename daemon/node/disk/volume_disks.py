@@ -12,7 +12,8 @@ from daemon.model.node import VOLUME_PROBLEM, Node
 from daemon.node.disk.probe import DiskProbe
 from daemon.node.disk.space import FULL_BYTES
 
-_CHECK_S = 10.0
+#: the first measurement waits for the volumes to be made again, but must precede the end of their alerts.
+_FIRST_S, _CHECK_S = 1.0, 10.0
 #: bounds the node's record.
 _PROBLEMS_MAX = 200
 
@@ -33,8 +34,8 @@ class VolumeDisks:
 
     async def run(self) -> None:
         """Measure for ever. A node without volumes starts no thread."""
+        await asyncio.sleep(_FIRST_S)
         while True:
-            await asyncio.sleep(_CHECK_S)
             paths = self._paths()
             self.disks = await self._probe.measure(paths, _CHECK_S) if paths else ()
             problems = [
@@ -47,6 +48,7 @@ class VolumeDisks:
             if (attributes := dict(problems[:_PROBLEMS_MAX])) != self._attributes:
                 self._attributes = attributes
                 self._on_change()
+            await asyncio.sleep(_CHECK_S)
 
     def advertise(self, node: Node) -> Node:
         return replace(node, attributes=node.attributes | self._attributes) if self._attributes else node

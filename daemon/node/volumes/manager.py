@@ -109,9 +109,17 @@ class VolumeManager:
         return replace(node, attributes=node.attributes | self._attributes)
 
     def paths(self) -> dict[str, bool]:
-        """The directories of the volumes that are ready, and whether tasks may write to each."""
-        ready = (each for each in self._volumes.values() if each.path and each.record.status == READY)
-        return {each.path: any("writer" in mode for mode, _ in each.record.capabilities) for each in ready}
+        """The directories of the volumes, and whether each should exist by now and may be written."""
+        kept = (
+            each
+            for each in self._volumes.values()
+            if each.record.state != DELETING and not each.record.copy_of
+        )
+        return {
+            each.path: each.tried.is_set() and any("writer" in mode for mode, _ in each.record.capabilities)
+            for each in kept
+            if each.path
+        }
 
     def heard(self, records: Collection[DynamicVolume]) -> None:
         """Receive the complete list of the volumes of the node."""

@@ -1,8 +1,8 @@
 """Decides what a notifier has to report, and when. Pure.
 
 Theory: the state records what each notifier has last said about each alert. The difference from the current alerts is
-the next message, so a new leader continues where the old one stopped. The timers are in memory, and those that still run
-are stored now and then, so that frequent elections cannot put a message off for ever.
+the next message, so a new leader continues where the old one stopped. The timers are in memory, and those that still
+run are stored now and then, so that frequent elections cannot put a message off for ever.
 """
 
 from __future__ import annotations

@@ -245,7 +245,8 @@ class VolumeEndpoints:
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
         node = self._context.state.node(volume.node_id)
         if node is not None and (problem := node.attributes.get(VOLUME_PROBLEM + volume.host_path)):
-            volume = replace(volume, state_description=volume.state_description or problem)
+            state = UNAVAILABLE if volume.state == READY else volume.state
+            volume = replace(volume, state=state, state_description=volume.state_description or problem)
         why = out_of_reach(self._context.state, volume)
         state = volume.status if volume.state == DELETING or volume.copy_of else UNAVAILABLE
         return (

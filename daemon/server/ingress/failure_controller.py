@@ -9,6 +9,7 @@ from daemon.model.ingress import FailingRoutes, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.ingress.routes import RouteController
+from daemon.server.ingress.status import Status
 from daemon.state.changes import Changes
 from daemon.state.commands import FailingRoutesPut
 from daemon.state.job_index import JobKey
@@ -50,15 +51,23 @@ class RouteFailureController(Controller):
 
     def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
         routes = self._routes
-        routes.refresh()
+        state = self._context.state
+        status = Status(state, routes, self._context.clock.wall_ns())
         reports = [report for node, report in routes.nodes() if report and routes.is_approved(node)]
-        reported = {id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing}
+        # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
+        is_unserved = status.is_broken and bool(state.routes.settings.approved)
+        suspects = {
+            id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing
+        } | stored_ids
         found: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
-        for id_ in sorted({*reported, *stored_ids, *routes.problems} & routes.backends.keys()):
-            backend = routes.backends[id_]
-            failure = routes.failure_of(backend, reports)
+        for id_, backend in routes.backends.items():
+            failure = routes.failure_of(backend, reports) if id_ in suspects else None
             if problem := routes.problems.get(id_):
                 failure = RouteFailure(text=f"route {id_}: {problem}")
+            elif failure is None and backend.upstreams and is_unserved:
+                failure = RouteFailure(text=f"route {id_} has no working ingress node")
+            elif failure is None and status.has_expired(backend.claim.route):
+                failure = RouteFailure(text=f"route {id_} has an expired certificate")
             if failure is not None:
                 found[backend.claim.namespace, backend.claim.job_id][id_] = failure
         return dict(found)

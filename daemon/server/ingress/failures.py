@@ -26,18 +26,23 @@ def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
 
 
 def current_failure(
-    backend: Backend, reports: Sequence[IngressReport], stored: RouteFailure | None, now_ns: int
+    backend: Backend,
+    reports: Sequence[IngressReport],
+    stored: RouteFailure | None,
+    job_version: int,
+    now_ns: int,
 ) -> RouteFailure | None:
     """`stored` itself, if that is still good enough."""
     route_id = backend.claim.route.id
     rates = _rates(route_id, reports)
-    is_failing = any(rate.is_failing for rate in rates)
-    if not backend.upstreams or not (is_failing or stored):
+    is_failing = bool(backend.upstreams) and any(rate.is_failing for rate in rates)
+    if not (is_failing or stored):
         return None
     instances = [f"{each.address}:{each.port}" for each in backend.upstreams]
     if stored is not None and not is_failing:
         has_recovered = any(rate.errors < rate.requests for rate in rates)
-        is_replaced = set(instances).isdisjoint(stored.instances)
+        # a correction must be able to become healthy without traffic, but the same version proves nothing
+        is_replaced = job_version != stored.job_version and set(instances).isdisjoint(stored.instances)
         return None if has_recovered or is_replaced or now_ns > stored.time_ns + _KEPT_NS else stored
     share = error_share(route_id, reports)
     is_total = share >= _TOTAL_SHARE
@@ -46,10 +51,15 @@ def current_failure(
     # without its age, which would soon be wrong
     errors = (each.errors[route_id].split(" ago, ", 1)[-1] for each in reports if route_id in each.errors)
     cause = next(errors, "the instances respond with a 5xx status")[:200]
+    if any(rate.hangs for rate in rates):
+        cause = "requests keep arriving, and none of them ends"
+    if stored is not None and not set(instances).isdisjoint(stored.instances):
+        job_version = stored.job_version  # a correction may be on its way
     return RouteFailure(
         text=f"{share:.0%} of the requests for {route_id} fail ({cause})",
         is_total=is_total,
         time_ns=now_ns,
+        job_version=job_version,
         instances=tuple(instances[:_INSTANCES_MAX]),
     )
 

@@ -296,7 +296,10 @@ class RouteController(Controller):
         claim = backend.claim
         row = self._context.state.table("failing_routes").get((claim.namespace, claim.job_id))
         stored = row.routes.get(claim.route.id) if row is not None else None
-        return current_failure(backend, reports, stored, self._context.clock.now_ns())
+        job = self._context.state.job(claim.namespace, claim.job_id)
+        return current_failure(
+            backend, reports, stored, job.version if job else 0, self._context.clock.now_ns()
+        )
 
     def is_stuck(self, node_id: str) -> bool:
         """Whether the node has kept an outdated configuration for longer than loading one takes."""

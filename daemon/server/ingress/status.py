@@ -67,6 +67,12 @@ class Status:
         self.nodes = sorted((self._node(*each) for each in known), key=lambda each: each.name)
         self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
 
+    @property
+    def is_broken(self) -> bool:
+        """There are approved ingress nodes, and none of them works."""
+        approved = [node for node in self.nodes if node.approved]
+        return bool(approved) and all(node.problem for node in approved)
+
     def _node(self, node: Node, report: IngressReport | None) -> IngressNode:
         approved = self._routes.is_approved(node)
         if not approved:
@@ -135,7 +141,7 @@ class Status:
         if route.tls != NO_TLS:
             certificate = self._certificate(route.host)
             problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
-            is_down |= self._has_expired(route)
+            is_down |= self.has_expired(route)
             is_awaited = (
                 not certificate.problem and certificate.source != self._routes.served[route.host].wanted
             )
@@ -204,7 +210,7 @@ class Status:
                     node_id=node.id,
                     details=("See `encamp ingress status`.",),
                 )
-        is_unserved = bool(approved) and all(node.problem for node in approved)
+        is_unserved = self.is_broken or not (approved or self._routes.is_new)
         for backend in backends.values():
             health = healths.get((backend.claim.namespace, backend.claim.job_id))
             yield from self._alerts_of(backend, health, is_unserved=is_unserved)
@@ -237,9 +243,9 @@ class Status:
             return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
         if is_unserved:
             return "has no working ingress node"
-        return "has an expired certificate" if self._has_expired(claim.route) else ""
+        return "has an expired certificate" if self.has_expired(claim.route) else ""
 
-    def _has_expired(self, route: Route) -> bool:
+    def has_expired(self, route: Route) -> bool:
         """The cluster's own certificate may have taken its place, which clients reject as well."""
         if route.tls == NO_TLS:
             return False

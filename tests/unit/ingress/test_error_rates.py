@@ -3,6 +3,7 @@
 import pytest
 
 from daemon.ingress.error_rates import ErrorWindow
+from daemon.model.ingress import Requests
 
 
 @pytest.mark.parametrize(
@@ -16,7 +17,8 @@ from daemon.ingress.error_rates import ErrorWindow
         pytest.param(lambda t: (50, 50, 0) if t < 100 else (0, 0, 0), True, id="the clients have left"),
         pytest.param(lambda t: (30, 30 if t < 280 else 0, 0), False, id="a recovery"),
         pytest.param(lambda t: (5, 0, 5), True, id="no response"),
-        pytest.param(lambda t: (5, 0, 2), False, id="long polls"),
+        pytest.param(lambda t: (5, 0, 1), False, id="long polls"),
+        pytest.param(lambda t: (6, 0, 2), True, id="one instance of three hangs"),
         pytest.param(lambda t: (10, 0, 9), True, id="only a static page responds"),
         pytest.param(lambda t: (0, 0, 0), False, id="no traffic"),
     ],
@@ -26,3 +28,22 @@ def test_after_five_minutes(traffic, is_failing):
     for second in range(0, 301, 3):
         window.add(second, *traffic(second))
     assert window.rate(300).is_failing == is_failing
+
+
+@pytest.mark.parametrize(
+    ("last", "arrivals", "is_failing"),
+    [
+        pytest.param(Requests(1, 0, 1, 900, 900), range(3, 60, 3), True, id="it hangs"),
+        pytest.param(Requests(1, 0, 1, 900, 900), [3, 40], False, id="two downloads"),
+        pytest.param(Requests(1, 0, 1, 10**8, 10**8), range(3, 60, 3), False, id="it is always slow"),
+        pytest.param(Requests(1), range(3, 60, 3), False, id="WebSockets"),
+    ],
+)
+def test_requests_arrive_and_none_ends(last, arrivals, is_failing):
+    window = ErrorWindow()
+    window.note_arrivals(0, last, has_arrivals=True)
+    for second in range(1, 60):
+        window.note_arrivals(second, None, has_arrivals=second in arrivals)
+    assert window.rate(60).is_failing == is_failing
+    window.note_arrivals(61, last, has_arrivals=True)
+    assert not window.rate(61).is_failing

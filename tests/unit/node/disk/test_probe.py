@@ -30,9 +30,23 @@ async def test_a_mount_that_hangs_is_named_and_takes_only_one_thread(tmp_path, m
     assert [disk.problem for [disk] in found] == ["its file system does not respond"] * 3
 
 
-async def test_a_disk_that_was_unmounted_is_a_problem_until_it_is_back(tmp_path, monkeypatch):
-    probe, path = DiskProbe(), str(tmp_path.resolve())
+async def test_a_disk_that_was_unmounted_is_a_problem_until_it_is_back_also_for_the_next_agent(
+    tmp_path, monkeypatch
+):
+    path = str(tmp_path.resolve())
     for mounts, problem in ({path}, ""), (set(), f"{path} is no longer mounted"), ({path}, ""):
         monkeypatch.setattr(os.path, "ismount", mounts.__contains__)
-        [disk] = await probe.measure({path: True})
+        [disk] = await DiskProbe(tmp_path / "mounts.json").measure({path: True})
         assert disk.problem == problem
+
+
+async def test_a_read_only_disk_is_a_problem_only_if_it_was_writable(tmp_path, monkeypatch):
+    probe, real = DiskProbe(), os.statvfs(tmp_path)
+    for flag, problems in (
+        (os.ST_RDONLY, []),
+        (0, [""]),
+        (os.ST_RDONLY, ["its file system has become read-only"]),
+    ):
+        found = os.statvfs_result((*real[:8], flag, real[9]))
+        monkeypatch.setattr(os, "statvfs", lambda path, found=found: found)
+        assert [disk.problem for disk in await probe.measure({str(tmp_path): True})] == problems

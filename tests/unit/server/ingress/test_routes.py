@@ -300,7 +300,10 @@ async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
     )
     assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/unreachable"]
     await kit.do(api.INGRESS_APPROVE, id=kit.edge.id, revoke=True)
-    assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == ["cluster/ingress"]
+    assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [
+        "cluster/ingress",
+        f"route/{HOST}/unavailable",
+    ]
 
 
 async def test_job_why_names_an_unavailable_route(kit):
@@ -354,7 +357,7 @@ async def test_a_route_that_no_node_loads_is_unavailable(kit):
     assert found.status == "unavailable"
     assert "does not load the current routes" in found.problems[0]
     ids = [each.id for each in (await kit.do(api.ALERT_LIST)).alerts]
-    assert ids == [f"node/{kit.edge.name}/ingress", f"route/{HOST}/unavailable"]
+    assert ids == [f"node/{kit.edge.name}/ingress", "job/default/shop", f"route/{HOST}/unavailable"]
 
 
 async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
@@ -380,3 +383,26 @@ async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
     await kit.do(api.VARIABLE_DELETE, path="nomad/jobs/shop")
     assert "does not exist" in (await alerts())[f"route/{HOST}/basic-auth"]
     assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
+
+
+async def test_a_new_instance_ends_the_failure_of_a_route_only_with_a_new_version(kit):
+    async def health_with_next_instance(name="web"):
+        await asyncio.sleep(2)
+        await kit.end_stopped()
+        await asyncio.sleep(2)
+        await kit.serve(*kit.live("shop"), name)
+        await kit.route(30)
+        return (await kit.do(api.JOB_GET, id="shop")).health
+
+    await kit.run(job(tls="none"))
+    assert await health_with_next_instance() == "healthy"
+    report = IngressReport(version=(await kit.news()).config_version)
+    await kit.watch(
+        report=replace(report, error_rates={HOST: ErrorRate(requests=9, errors=9, is_failing=True)})
+    )
+    await kit.route(2)
+    await kit.watch(report=report)
+    await kit.do(api.ALLOC_STOP, id=kit.live("shop")[0].id)
+    assert await health_with_next_instance() == "unhealthy"
+    await kit.run(job(tls="none", name="fixed"))
+    assert await health_with_next_instance("fixed") == "healthy"
