@@ -6,7 +6,7 @@ from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
-from daemon.model.node import LOST_ADDRESSES, MESH_PROBLEM, VOLUME_PROBLEM, Node
+from daemon.model.node import LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM, VOLUME_PROBLEM, Node
 from daemon.model.volume import source_of
 from daemon.state.state import State
 
@@ -18,7 +18,8 @@ def is_doubtful(state: State, node: Node) -> bool:
     """Whether `why_in_doubt` needs to be asked about the allocations of the node."""
     is_silent = node.is_absent or node.restart is not None or node.id in state.unheard_nodes
     has_problem = any(
-        name.startswith((LOST_ADDRESSES, MESH_PROBLEM, VOLUME_PROBLEM)) for name in node.attributes
+        name.startswith((LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM))
+        for name in node.attributes
     )
     return (
         is_silent

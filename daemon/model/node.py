@@ -12,6 +12,8 @@ PLUGIN_PROBLEM = "unique.plugin.problem."
 DISK_PROBLEM = "unique.storage.problem"
 #: the attributes by which it says that clients cannot reach some of its allocations.
 LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
+#: the ids of the allocations that cannot connect to an upstream in the mesh.
+MESH_FAILING = "unique.mesh.failing"
 #: followed by the directory of a volume: why that cannot be written.
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.

@@ -58,6 +58,7 @@ ATTRIBUTES = {
     "Network": {
         "attr.unique.network.ip-address": "The address that tasks get by default.",
         "attr.unique.network.lost-addresses": "Addresses of running allocations that the machine no longer has.",
+        "attr.unique.mesh.failing": "The allocations whose connections to a healthy upstream all fail.",
         "attr.unique.mesh.problem": "Set while the proxy of the service mesh does not respond.",
         "attr.network.bridge": "The IPv4 range of the bridge, if the node supports the network mode `bridge`.",
         "attr.network.bridge.problem": "Why it does not.",

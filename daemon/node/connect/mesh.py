@@ -35,7 +35,8 @@ from daemon.api.connect import (
 from daemon.api.templates import SourceKind
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.intention import identity, parts
-from daemon.model.node import MESH_PROBLEM, Node
+from daemon.model.node import MESH_FAILING, MESH_PROBLEM, Node
+from daemon.node.connect.failures import FailingUpstreams
 from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
 from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
@@ -83,7 +84,9 @@ class Mesh:
         on_problem: Callable[[], None],
     ) -> None:
         self._on_problem = on_problem
-        self._problem = ""
+        #: attributes of the node.
+        self._problems: dict[str, str] = {}
+        self._upstreams = FailingUpstreams()
         self._node = node
         self._server = server
         self._watcher = watcher
@@ -118,12 +121,8 @@ class Mesh:
                 self._members_changed.notify()
 
     def advertise(self, node: Node) -> Node:
-        """The node's record, with what is wrong with the proxy."""
-        return (
-            replace(node, attributes=node.attributes | {MESH_PROBLEM: self._problem})
-            if self._problem
-            else node
-        )
+        """The node's record, with what is wrong with the proxy and its connections."""
+        return replace(node, attributes=node.attributes | self._problems) if self._problems else node
 
     def keep_only(self, alloc_ids: Collection[str]) -> None:
         """Forget all other allocations."""
@@ -193,20 +192,25 @@ class Mesh:
             raise OSError("the proxy has exited, which closed its connections; starting another")
 
     async def _watch_responses(self) -> None:
-        if not self._table.members and not self._problem:
+        if not self._table.members and not self._problems:
             await self._members_changed.wait_past(self._members_changed.value)
-        problem = "the proxy of the service mesh does not respond"
+        problems = {MESH_PROBLEM: "the proxy of the service mesh does not respond"}
         # a proxy that is just being replaced misses one request
         for _ in range(2):
             await asyncio.sleep(_PING_S)
             with suppress(OSError):
-                if self._table.members:
-                    await asyncio.wait_for(self._proxy.stats(), _PING_S)
-                problem = ""
+                failing = await self._failing_allocations()
+                problems = {MESH_FAILING: ",".join(failing)} if failing else {}
                 break
-        if problem != self._problem:
-            self._problem = problem
+        if problems != self._problems:
+            self._problems = problems
             self._on_problem()
+
+    async def _failing_allocations(self) -> list[str]:
+        """Raises: OSError."""
+        report = await asyncio.wait_for(self._proxy.stats(), _PING_S) if self._table.members else Report()
+        served = {name for name, instances in self._table.instances.items() if instances}
+        return self._upstreams.update(report.traffic, served, time.monotonic())
 
     async def _follow_instances(self) -> None:
         seen = self._members_changed.value, self._reader.changed.value

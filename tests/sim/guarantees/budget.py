@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-
 from daemon.model.policies import SECOND
 from tests.sim.guarantees.observer import NOTICE_S
 
@@ -16,8 +14,7 @@ class BudgetChecker:
 
     def __init__(self, observer):
         self._observer = observer
-        #: job -> count -> when the job last had that count.
-        self._counts = defaultdict(dict)
+        self._counts = observer.counts
         observer.on_sample.append(self._note_counts)
         observer.world.on_stop_signal.append(self._check)
 

@@ -7,6 +7,8 @@ stays without power disturbs that only when it fails and when it returns.
 
 from __future__ import annotations
 
+from collections import defaultdict
+
 from tests.sim.guarantees.records import Records
 from tests.sim.guarantees.timeline import Timeline
 from tests.support.known_failures import Violation
@@ -33,6 +35,8 @@ class Observer:
         self.timeline = Timeline(self.world)
         #: the functions that are called after each sample.
         self.on_sample = []
+        #: job -> count -> when the job last had that count.
+        self.counts = defaultdict(dict)
         self.last_fault_s = 0.0
         self.last_calm_s = 0.0
         self._without_power = []

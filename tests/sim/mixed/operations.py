@@ -68,7 +68,10 @@ async def edit_route(operator, draw):
 
 
 async def scale(operator, draw):
-    await operator.call(api.JOB_SCALE, api.JobScaleRequest(job_id=draw.app.name, count=1 + draw.number % 4))
+    count = 1 + draw.number % 4
+    await operator.call(api.JOB_SCALE, api.JobScaleRequest(job_id=draw.app.name, count=count))
+    # the autoscaler may change it again before the next sample
+    operator.observer.counts[draw.app.name][count] = operator.observer.now_s
 
 
 async def autoscale(operator, draw):
