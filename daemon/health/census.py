@@ -86,7 +86,8 @@ class GroupCensus:
         census = Census(unplaced=self.queued())
         self._count_live(census, live)
         vacated = self._vacated(allocs, live)
-        planned = sum(map(self._is_planned_gap, vacated))
+        unplanned = [alloc for alloc in vacated if not self._is_planned_gap(alloc)]
+        planned = len(vacated) - len(unplanned)
         if self._is_system:
             census.wanted = len(live) + max(len(vacated), census.unplaced)
         else:
@@ -95,7 +96,7 @@ class GroupCensus:
         vacant = max(0, census.wanted - len(live))
         planned = min(planned, vacant)
         census.unplaced = max(0, census.unplaced - planned - sum(map(self._has_time_to_move, live)))
-        unexplained = vacant - planned - max(census.unplaced, sum(map(has_broken_down, vacated)))
+        unexplained = vacant - planned - max(census.unplaced, sum(map(self._is_missed, unplanned)))
         if unexplained > 0 and self._awaits_scheduler(vacated):
             planned += unexplained
         census.expected += planned
@@ -193,6 +194,12 @@ class GroupCensus:
             return False
         self._deadlines.check_again_in(_RECHECK_NS)
         return not self._deadlines.has_passed(alloc.modify_time_ns + self._start_limit_ns)
+
+    def _is_missed(self, alloc: Allocation) -> bool:
+        """Whether it has failed, or had to leave and should have a replacement by now, whatever that waits for."""
+        if has_broken_down(alloc):
+            return True
+        return alloc.awaits_replacement and self._deadlines.has_passed(alloc.modify_time_ns + SETTLE_NS)
 
     def _awaits_scheduler(self, vacated: list[Allocation]) -> bool:
         """Whether instances may still be waiting for an evaluation, for their deployment, or for `depends_on`."""

@@ -68,42 +68,47 @@ class Transitions:
         usual_ns = self._start_time_ns(alloc)
         if not is_group_down or usual_ns is None:
             return True
-        if any(_last_run_ns(task) < usual_ns + _STALL_NS for task in restarted):
+        if any(_last_run_ns(task) < usual_ns + 2 * _STALL_NS for task in restarted):
             return False  # it may be restarted faster than it can come up
         return not self._is_slower_than(usual_ns, max(task.last_restart_ns for task in restarted))
 
     def _is_planned_replacement(self, alloc: Allocation, is_group_down: bool) -> bool:
-        if self._lacks_input(alloc) or self._follows_failure(alloc):
+        """Replacements that are replaced in turn before they serve share the deadline of the first."""
+        chain = self._predecessors(alloc)
+        if self._lacks_input(alloc) or any(map(has_broken_down, chain)) or len(chain) >= _CHAIN_MAX:
+            return False
+        limit_ns = slowest_rules(self._group).healthy_deadline_ns
+        unproven = [each for each in chain if not self._may_have_served(each)]
+        if unproven and self._deadlines.has_passed(unproven[-1].create_time_ns + limit_ns):
             return False
         # `alloc stop` is an order, and no deployment or drain watches over its replacement
-        previous = self._state.alloc(alloc.previous_allocation)
-        if previous is None or not (previous.desired_transition.is_order and is_group_down):
+        if not (chain and chain[-1].desired_transition.is_order and is_group_down):
             return True
-        since_ns = max(alloc.create_time_ns, previous.modify_time_ns)
-        usual_ns = self._start_time_ns(previous)
+        usual_ns = self._start_time_ns(chain[-1])
         if usual_ns is None and any(task.started_at_ns for task in self._main_tasks(alloc)):
             return True
-        return not self._is_slower_than(usual_ns or 0, since_ns)
+        first = unproven[-1] if unproven else alloc
+        return not self._is_slower_than(usual_ns or 0, max(first.create_time_ns, chain[-1].modify_time_ns))
 
-    def _follows_failure(self, alloc: Allocation) -> bool:
-        """Replacements that are replaced in turn before they serve share one deadline."""
-        rules = slowest_rules(self._group)
-        for _ in range(_CHAIN_MAX):
-            previous = self._state.alloc(alloc.previous_allocation) if alloc.previous_allocation else None
+    def _predecessors(self, alloc: Allocation) -> list[Allocation]:
+        """The newest first, back to one that may have served."""
+        chain: list[Allocation] = []
+        while alloc.previous_allocation and len(chain) < _CHAIN_MAX:
+            previous = self._state.alloc(alloc.previous_allocation)
             if previous is None:
-                return False
-            if has_broken_down(previous):
-                return True
-            verdict = previous.deployment_status
-            is_judged = verdict is not None and verdict.healthy is not None
-            life_ns = previous.modify_time_ns - previous.create_time_ns
-            # an update in place erases the verdict of one that has long served
-            if is_judged or life_ns > rules.healthy_deadline_ns or rules.health_check == "manual":
-                return False
-            if self._deadlines.has_passed(previous.create_time_ns + rules.healthy_deadline_ns):
-                return True
+                break
+            chain.append(previous)
+            if self._may_have_served(previous):
+                break
             alloc = previous
-        return True
+        return chain
+
+    def _may_have_served(self, ended: Allocation) -> bool:
+        rules, verdict = slowest_rules(self._group), ended.deployment_status
+        if (verdict is not None and verdict.healthy is not None) or rules.health_check == "manual":
+            return True
+        # an update in place erases the verdict of one that has long served
+        return ended.modify_time_ns - ended.create_time_ns > rules.healthy_deadline_ns
 
     def _start_time_ns(self, alloc: Allocation) -> int | None:
         """How long it took to become available at first. An update in place overwrites that knowledge."""

@@ -18,6 +18,8 @@ MESH_FAILING = "unique.mesh.failing"
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.
 LEAVE_MARK = "leave"
+#: the message of the event with which a node is lost.
+HEARTBEAT_MISSED = "Node heartbeat missed"
 #: begins the event of a change of eligibility.
 MARKED_AS = "Node marked as"
 

@@ -316,12 +316,13 @@ async def test_the_only_instance_does_not_come_up_as_it_did_before(user, order):
 
 
 @thorough
+@pytest.mark.parametrize("order", [restart_allocation, stop_allocation])
 @story(SINGLE)
-async def test_an_instance_that_is_restarted_faster_than_it_starts(user):
+async def test_an_instance_that_is_restarted_faster_than_it_starts(user, order):
     on_call = await OnCall.begin(user)
     for _ in range(6):
         before = user.tasks
-        await restart_allocation(user)
+        await order(user)
         await user.until(lambda before=before: user.tasks and user.tasks != before)
         user.tasks[0].hang()
         await asyncio.sleep(14)
@@ -371,6 +372,18 @@ async def test_the_disk_of_a_volume_is_full(user):
     await on_call.is_told("cluster/volume/default/data", "its disk is full")
     user.tasks[0].machine.volumes_are_full = False
     await on_call.hears_of_recovery()
+
+
+@thorough
+@story(SHOP)
+async def test_a_drained_instance_whose_replacement_waits_for_a_dependency(user):
+    on_call = await OnCall.begin(user)
+    await user.run_job(service_job(Application("front", 1, start_s=0, depends_on="shop", deadline_s=300)))
+    await asyncio.sleep(20)
+    user.observer.on_sample.clear()
+    await user.purge_job("shop")
+    await user.drain_now(*user.observer.running("front"))
+    await on_call.is_told("job/default/front", "waiting(.|\n)*shop", severity="critical")
 
 
 # ---- batch work ----
@@ -489,6 +502,19 @@ async def test_the_only_server_reports_its_full_disk_although_it_can_queue_no_me
     await asyncio.sleep(5)
     user.cluster.servers[0].machine.disk_is_full = True
     await on_call.is_told("cluster/alerts", "cannot write to its log")
+
+
+@thorough
+@story(SINGLE)
+async def test_a_node_that_keeps_going_down_briefly(user):
+    on_call = await OnCall.begin(user)
+    node = spare_node(user)
+    for _ in range(3):
+        node.machine.kill()
+        await asyncio.sleep(40)
+        user.cluster.faults.boot(node)
+        await asyncio.sleep(20)
+    await on_call.is_told(f"node/{node.name}/flapping", "lost 3 times", within_s=30)
 
 
 # ---- harmless events ----

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from daemon.api.connect import Traffic
 from daemon.ingress.error_rates import ErrorWindow
+from daemon.model.connect import Traffic
 
 
 class FailingUpstreams:

@@ -8,12 +8,13 @@ from typing import Any
 
 from daemon.api.login import AUTH_METHODS
 from daemon.api.node_list import node_stub
+from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES
 from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, problems
 from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository
 from daemon.model.base import NS_PER_S
-from daemon.model.node import VOLUME_PROBLEM, Node
+from daemon.model.node import HEARTBEAT_MISSED, VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
 from daemon.model.volume import UNAVAILABLE, Step
 from daemon.model.wording import iso, span
@@ -21,6 +22,7 @@ from daemon.server.login.bindings import may_have_issued
 from daemon.state.state import State
 
 _HOUR_NS = 3600 * NS_PER_S
+_FLAPPING_NS = PERIOD_MINUTES * 60 * NS_PER_S
 #: how long a machine that has left for a reboot may stay away.
 _REBOOT_NS = 300 * NS_PER_S
 #: a token expires soon in the last quarter of its life, but not earlier than this.
@@ -44,6 +46,23 @@ def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
     for node in state.nodes():
         if not node.lost:
             yield from _of_node(node, now_ns)
+        if now_ns < node.status_updated_at_ns + _FLAPPING_NS:
+            yield from _flapping(state, node, now_ns)
+
+
+def _flapping(state: State, node: Node, now_ns: int) -> Iterator[Alert]:
+    """An event, because each of the losses may be too short to be reported."""
+    missed = (event.timestamp_ns for event in node.events if event.message == HEARTBEAT_MISSED)
+    times = [time_ns for time_ns in missed if now_ns < time_ns + _FLAPPING_NS]
+    if len(times) >= FAILURES and not node.is_drained:
+        yield Alert(
+            id=f"node/{node.name}/flapping",
+            summary=f"node {node.name} was lost {len(times)} times within {PERIOD_MINUTES} minutes",
+            status="event",
+            event_ns=state.calendar.day_ns(times[-1]),
+            node_id=node.id,
+            details=(f"See `encamp node status {node.id[:8]}`, and check its network.",),
+        )
 
 
 def lost_nodes(state: State, now_ns: int) -> Iterator[LostNode]:

@@ -17,6 +17,8 @@ _TOTAL_SHARE = 0.9
 #: the stored share is updated this often, and a failure is forgotten after so long without a report of it.
 _UPDATE_NS, _KEPT_NS = 60 * NS_PER_S, 1800 * NS_PER_S
 _INSTANCES_MAX = 20
+#: an older error of Caddy is not the cause.
+_CAUSE_S = 30
 
 
 def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
@@ -48,20 +50,25 @@ def current_failure(
     is_total = share >= _TOTAL_SHARE
     if stored is not None and now_ns < stored.time_ns + _UPDATE_NS and (stored.is_total or not is_total):
         return stored
-    # without its age, which would soon be wrong
-    errors = (each.errors[route_id].split(" ago, ", 1)[-1] for each in reports if route_id in each.errors)
-    cause = next(errors, "the instances respond with a 5xx status")[:200]
-    if any(rate.hangs for rate in rates):
-        cause = "requests keep arriving, and none of them ends"
     if stored is not None and not set(instances).isdisjoint(stored.instances):
         job_version = stored.job_version  # a correction may be on its way
     return RouteFailure(
-        text=f"{share:.0%} of the requests for {route_id} fail ({cause})",
+        text=f"{share:.0%} of the requests for {route_id} fail ({_cause(route_id, reports)})",
         is_total=is_total,
         time_ns=now_ns,
         job_version=job_version,
         instances=tuple(instances[:_INSTANCES_MAX]),
     )
+
+
+def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
+    if any(rate.hangs for rate in _rates(route_id, reports)):
+        return "requests keep arriving, and none of them ends"
+    for report in reports:
+        age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
+        if age_s.isdecimal() and float(age_s) < _CAUSE_S:
+            return error[:200]
+    return "they get a 5xx status"
 
 
 def _rates(route_id: str, reports: Sequence[IngressReport]) -> list[ErrorRate]:

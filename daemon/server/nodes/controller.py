@@ -13,7 +13,7 @@ from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.node import Node, NodeEvent
+from daemon.model.node import HEARTBEAT_MISSED, Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
@@ -215,7 +215,7 @@ class HeartbeatController(Controller):
                     node_ids=tuple(node.id for node in nodes),
                     status=status,
                     description=reason,
-                    event=NodeEvent(message="Node heartbeat missed", subsystem="Cluster", timestamp_ns=now),
+                    event=NodeEvent(message=HEARTBEAT_MISSED, subsystem="Cluster", timestamp_ns=now),
                     evaluations=evals.for_nodes(self._context, nodes, held),
                     held=tuple(sorted(held)),
                 )

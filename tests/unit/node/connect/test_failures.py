@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.api.connect import Traffic
+from daemon.model.connect import Traffic
 from daemon.node.connect.failures import FailingUpstreams
 
 
