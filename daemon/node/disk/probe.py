@@ -54,7 +54,8 @@ class DiskProbe:
         for path, must_exist in paths.items():
             self._path = path
             try:
-                device, found = os.stat(path).st_dev, os.statvfs(path)
+                device = os.stat(path).st_dev  # path: no task can replace the root of a volume
+                found = os.statvfs(path)
             except OSError as error:
                 if must_exist and not isinstance(error, PermissionError):
                     disks[path] = Disk(path=path, problem=error.strerror or str(error))
@@ -80,10 +81,11 @@ class DiskProbe:
         result.set_result(tuple(disks.values()))
 
     def _load(self) -> dict[str, _Seen]:
+        if self._memory is None:
+            return {}
         try:
-            return (
-                msgspec.json.decode(self._memory.read_bytes(), type=dict[str, _Seen]) if self._memory else {}
-            )
+            data = self._memory.read_bytes()  # path: in the agent's private state
+            return msgspec.json.decode(data, type=dict[str, _Seen])
         except (OSError, ValueError, msgspec.DecodeError):
             return {}
 
