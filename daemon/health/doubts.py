@@ -12,15 +12,15 @@ from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.
 AGENT_RESTART_NS = 30 * NS_PER_S
+#: the beginnings and the end of the attributes in which a node reports problems of its allocations.
+_PROBLEMS = (LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
+_PAUSED = ".paused"
 
 
 def is_doubtful(state: State, node: Node) -> bool:
     """Whether `why_in_doubt` needs to be asked about the allocations of the node."""
     is_silent = node.is_absent or node.restart is not None or node.id in state.unheard_nodes
-    has_problem = any(
-        name.startswith((LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM))
-        for name in node.attributes
-    )
+    has_problem = any(name.startswith(_PROBLEMS) or name.endswith(_PAUSED) for name in node.attributes)
     return (
         is_silent
         or has_problem
@@ -41,6 +41,8 @@ def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: D
         driver = node.drivers.get(task.driver)
         if task.lifecycle is None and driver is not None and not driver.healthy:
             return f"driver {task.driver} is unhealthy on node {node.name}: {driver.health_description}"
+        if alloc.id in node.attributes.get(f"unique.driver.{task.driver}{_PAUSED}", ""):
+            return "one of its containers is paused"
     if MESH_PROBLEM in node.attributes and group.connects:
         return f"on node {node.name}, {node.attributes[MESH_PROBLEM]}"
     if lost := node.attributes.get(LOST_ADDRESSES):

@@ -320,8 +320,8 @@ def _volumes(facts: Facts) -> _Found:
     ready = {each.id for each in facts.nodes if each.status == "ready"}
     for each in [each for each in facts.volumes if each.state == UNAVAILABLE][:_LISTED_MAX]:
         yield (
-            "warning" if each.node_id in ready or not facts.nodes else "note",
-            f"the volume {each.name} is unavailable: {each.state_description}",
+            "critical" if each.node_id in ready or not facts.nodes else "note",
+            f"the volume {each.namespace}/{each.name} is unavailable: {each.state_description}",
             f"See `encamp volume status -namespace {each.namespace} {each.id[:8]}`.",
         )
 

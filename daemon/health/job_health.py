@@ -17,6 +17,7 @@ from daemon.health.availability import slowest_rules
 from daemon.health.census import Census, GroupCensus
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
+from daemon.health.upstreams import upstream_problem
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
@@ -32,7 +33,6 @@ from daemon.model.enums import (
 from daemon.model.failure import Failure
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent, is_system
-from daemon.model.node import MESH_FAILING
 from daemon.model.severity import SEVERITY_OF, Severity
 from daemon.model.summary import GroupSummary
 from daemon.model.wording import many
@@ -125,7 +125,7 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
     if looping := looping_instances(state, job, deadlines):
         problem = f"{looping[0]} has failed {FAILURES} times within {PERIOD_MINUTES} minutes"
         return found._replace(health=JobHealth.RESTARTING, problem=problem)
-    if not trusts_counters and (problem := _failing_upstream(state, job)):
+    if not trusts_counters and (problem := upstream_problem(state, job, deadlines)):
         return found._replace(health=JobHealth.DEGRADED, problem=problem)
     if found.phase is JobPhase.DEPLOYMENT_FAILED:
         health = JobHealth.DEGRADED if totals.running else JobHealth.FAILED
@@ -184,17 +184,6 @@ def _crashes(state: State, job: Job, deadlines: Deadlines) -> str:
                 and not deadlines.has_passed(task.restarting_until_ns)
             ):
                 return f"task {name!r} of {alloc.name} has been restarted after a failure"
-    return ""
-
-
-def _failing_upstream(state: State, job: Job) -> str:
-    """A clause about an instance whose connections in the mesh fail. It may be able to do without them."""
-    if not any(group.connects for group in job.task_groups):
-        return ""
-    for alloc in state.alloc_outlines(*job.key):
-        node = state.node(alloc.node_id)
-        if node is not None and not alloc.terminal and alloc.id in node.attributes.get(MESH_FAILING, ""):
-            return f"its connections from {node.name} to an upstream fail (`encamp connect status` says why)"
     return ""
 
 

@@ -17,6 +17,8 @@ _REQUESTS_MIN = 10
 _ERRORS_MIN, _SHARE_MIN, _BURST_S = 3, 0.2, 10.0
 #: a route that used to respond quickly hangs if requests have arrived so often, over so long, and none has ended.
 _ARRIVALS_MIN, _HANG_S, _QUICK_US = 6, 25.0, 5_000_000
+#: so many suffice if it has never had a long request: a pool of waiting clients sends no further ones.
+_POOL_MIN = 3
 
 
 class _Sample(NamedTuple):
@@ -31,7 +33,7 @@ class ErrorWindow:
 
     def __init__(self) -> None:
         self._samples: deque[_Sample] = deque()
-        self._was_quick = False
+        self._was_quick = self._has_long_requests = False
         #: since a request has last ended: how often others have arrived, and when first and last.
         self._arrivals = 0
         self._first_arrival_s = self._last_arrival_s = 0.0
@@ -39,9 +41,10 @@ class ErrorWindow:
     def note_arrivals(self, now_s: float, ended: Requests | None, *, has_arrivals: bool) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
         if ended is not None:
-            _, _, timed, _, longest_us = ended
-            if self._arrivals >= _ARRIVALS_MIN:
+            total, _, timed, _, longest_us = ended
+            if self._hangs(now_s):
                 self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
+            self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
             self._was_quick = timed > 0 and longest_us < _QUICK_US
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
@@ -58,8 +61,7 @@ class ErrorWindow:
         self._samples = deque(self._latest(now_s, _WINDOW_S))
 
     def rate(self, now_s: float) -> ErrorRate:
-        waited_s = self._last_arrival_s - self._first_arrival_s
-        if self._was_quick and self._arrivals >= _ARRIVALS_MIN and waited_s >= _HANG_S:
+        if self._hangs(now_s):
             return ErrorRate(requests=self._arrivals, errors=self._arrivals, is_failing=True, hangs=True)
         samples = self._samples
         requests = sum(each.requests for each in samples)
@@ -74,6 +76,13 @@ class ErrorWindow:
         is_high = errors >= max(_ERRORS_MIN, _SHARE_MIN * requests) and times[-1] - times[0] >= _BURST_S
         continues = any(map(failed, self._latest(now_s, _BURST_S)))
         return ErrorRate(requests=requests, errors=errors, is_failing=is_high and continues)
+
+    def _hangs(self, now_s: float) -> bool:
+        if not self._was_quick:
+            return False
+        if not self._has_long_requests:
+            return self._arrivals >= _POOL_MIN and now_s - self._first_arrival_s >= _HANG_S
+        return self._arrivals >= _ARRIVALS_MIN and self._last_arrival_s - self._first_arrival_s >= _HANG_S
 
     def _latest(self, now_s: float, period_s: float) -> list[_Sample]:
         found: list[_Sample] = []

@@ -12,7 +12,7 @@ PLUGIN_PROBLEM = "unique.plugin.problem."
 DISK_PROBLEM = "unique.storage.problem"
 #: the attributes by which it says that clients cannot reach some of its allocations.
 LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
-#: the ids of the allocations that cannot connect to an upstream in the mesh.
+#: a list of `failing_upstream`, with commas.
 MESH_FAILING = "unique.mesh.failing"
 #: followed by the directory of a volume: why that cannot be written.
 VOLUME_PROBLEM = "unique.storage.volume-problem."
@@ -22,6 +22,11 @@ LEAVE_MARK = "leave"
 HEARTBEAT_MISSED = "Node heartbeat missed"
 #: begins the event of a change of eligibility.
 MARKED_AS = "Node marked as"
+
+
+def failing_upstream(alloc_id: str, local_port: int, *, has_instances: bool) -> str:
+    """An upstream to which all connections fail. Its name is left out, because other teams may read the node."""
+    return f"{alloc_id}:{local_port}:{'unreachable' if has_instances else 'empty'}"
 
 
 class DriverInfo(Wire, frozen=True, kw_only=True):

@@ -25,7 +25,7 @@ from plugins.configblock import decode
 from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
-from plugins.docker_driver.create import LABEL_TASK, container_name, joins_allocation
+from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, container_name, joins_allocation
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
@@ -150,6 +150,8 @@ class DockerDriver(Driver):
                 version = await self.engine.ask_json("/version")
                 info = await self.engine.ask_json("/info")
                 found = attributes(version, info, await self._bridge())
+                if info.get("ContainersPaused") and (paused := await self._paused_allocations()):
+                    found["unique.driver.docker.paused"] = ",".join(paused)
         except TimeoutError:
             why = f"the Docker engine did not respond within {FINGERPRINT_TIMEOUT_S:g} s"
             return Fingerprint(health="unhealthy", description=why)
@@ -175,6 +177,11 @@ class DockerDriver(Driver):
         elif self.settings.volumes.allowed_paths:
             found["driver.docker.volumes.allowed_paths"] = ",".join(self.settings.volumes.allowed_paths)
         return Fingerprint(attributes=found, description="Healthy")
+
+    async def _paused_allocations(self) -> list[str]:
+        filters: dict[str, Any] = {"label": LABEL_TASK, "status": "paused"}
+        listed = await self.engine.call(lambda client: client.containers(all=True, filters=filters))
+        return sorted({each["Labels"].get(LABEL_ALLOC, "") for each in listed})
 
     async def _bridge(self) -> dict[str, Any]:
         """The engine's default network; empty where it has none."""

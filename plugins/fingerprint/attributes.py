@@ -58,7 +58,7 @@ ATTRIBUTES = {
     "Network": {
         "attr.unique.network.ip-address": "The address that tasks get by default.",
         "attr.unique.network.lost-addresses": "Addresses of running allocations that the machine no longer has.",
-        "attr.unique.mesh.failing": "The allocations whose connections to a healthy upstream all fail.",
+        "attr.unique.mesh.failing": "The allocations and local ports whose connections to an upstream all fail.",
         "attr.unique.mesh.problem": "Set while the proxy of the service mesh does not respond.",
         "attr.network.bridge": "The IPv4 range of the bridge, if the node supports the network mode `bridge`.",
         "attr.network.bridge.problem": "Why it does not.",
@@ -75,6 +75,7 @@ ATTRIBUTES = {
         "attr.driver.docker.rootless": "Whether it runs without root; only podman reports this.",
         "attr.driver.docker.privileged.enabled": "`true` if the agent allows privileged containers.",
         "attr.unique.driver.docker.engine": "Tells `job run` whether the node has the engine that builds an image.",
+        "attr.unique.driver.docker.paused": "The allocations with a paused container, which count as unavailable.",
         "attr.unique.driver.docker.data_dir": "Where the engine keeps its data. The free space there is watched.",
         "attr.driver.docker.volumes.enabled": "`true` if the agent allows mounts of host paths.",
         "attr.driver.docker.volumes.allowed_paths": "Otherwise, the host paths that it allows, separated by commas.",

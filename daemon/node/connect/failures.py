@@ -1,27 +1,39 @@
-"""Finds the allocations whose connections to an upstream all fail, although it has healthy instances. Pure."""
+"""Finds the allocations whose connections to an upstream all fail. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 from daemon.ingress.error_rates import ErrorWindow
 from daemon.model.connect import Traffic
+from daemon.model.node import failing_upstream
+from daemon.proxy.table import Outbound, Table
 
 
 class FailingUpstreams:
     """Follows the counters of the proxy."""
 
     def __init__(self) -> None:
-        self._windows: dict[tuple[str, str, str], tuple[ErrorWindow, Traffic]] = {}
+        self._windows: dict[tuple[str, str], tuple[ErrorWindow, Traffic]] = {}
 
-    def update(self, traffic: Iterable[Traffic], served: Collection[str], now_s: float) -> list[str]:
-        """Returns their ids. `served`: the services with instances; any other one has an alert of its own."""
+    def update(self, traffic: Iterable[Traffic], table: Table, now_s: float) -> list[str]:
+        """Returns a `failing_upstream` for each."""
+        listeners = {
+            (alloc_id, listener.destination): listener
+            for alloc_id, member in table.members.items()
+            for listener in member.listeners
+            if isinstance(listener, Outbound)
+        }
         before, self._windows = self._windows, {}
         failing = set()
         for counters in traffic:
-            if counters.direction != "outbound" or counters.destination not in served:
+            listener = listeners.get((counters.alloc_id, counters.destination))
+            if listener is None or counters.direction != "outbound":
                 continue
-            key = counters.alloc_id, counters.source, counters.destination
+            has_instances = bool(table.instances.get(listener.proxies))
+            entry = failing_upstream(counters.alloc_id, listener.port, has_instances=has_instances)
+            # so an upstream that has instances again begins with a clean record
+            key = entry, counters.source
             window, last = before.get(key, (ErrorWindow(), counters))
             # the counters of a new proxy begin at 0
             errors = max(0, counters.failed + counters.denied - last.failed - last.denied)
@@ -33,5 +45,5 @@ class FailingUpstreams:
                 window.add(now_s, errors, errors, 0)
             self._windows[key] = window, counters
             if window.rate(now_s).is_failing:
-                failing.add(counters.alloc_id)
+                failing.add(entry)
         return sorted(failing)

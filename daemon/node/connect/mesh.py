@@ -45,7 +45,7 @@ from daemon.node.network.programs import NetworkProblem
 from daemon.node.ports import ServerPort
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.templates.watcher import Key, Reader, Watcher
-from daemon.proxy.table import Certificate, Outbound, Report, Table
+from daemon.proxy.table import Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 from plugins.loops import note_failure, note_success
 
@@ -199,20 +199,17 @@ class Mesh:
         for _ in range(2):
             await asyncio.sleep(_PING_S)
             with suppress(OSError):
-                failing = await self._failing_allocations()
+                failing = await self._failing_upstreams()
                 problems = {MESH_FAILING: ",".join(failing)} if failing else {}
                 break
         if problems != self._problems:
             self._problems = problems
             self._on_problem()
 
-    async def _failing_allocations(self) -> list[str]:
+    async def _failing_upstreams(self) -> list[str]:
         """Raises: OSError."""
         report = await asyncio.wait_for(self._proxy.stats(), _PING_S) if self._table.members else Report()
-        listeners = (each for member in self._table.members.values() for each in member.listeners)
-        outbound = (each for each in listeners if isinstance(each, Outbound))
-        served = {each.destination for each in outbound if self._table.instances.get(each.proxies)}
-        return self._upstreams.update(report.traffic, served, time.monotonic())
+        return self._upstreams.update(report.traffic, self._table, time.monotonic())
 
     async def _follow_instances(self) -> None:
         seen = self._members_changed.value, self._reader.changed.value

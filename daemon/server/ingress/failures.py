@@ -32,6 +32,7 @@ def current_failure(
     reports: Sequence[IngressReport],
     stored: RouteFailure | None,
     job_version: int,
+    is_deploying: bool,
     now_ns: int,
 ) -> RouteFailure | None:
     """`stored` itself, if that is still good enough."""
@@ -45,6 +46,7 @@ def current_failure(
         has_recovered = any(rate.errors < rate.requests for rate in rates)
         # a correction must be able to become healthy without traffic, but the same version proves nothing
         is_replaced = job_version != stored.job_version and set(instances).isdisjoint(stored.instances)
+        is_replaced &= not is_deploying and not any(rate.errors for rate in rates)
         return None if has_recovered or is_replaced or now_ns > stored.time_ns + _KEPT_NS else stored
     share = error_share(route_id, reports)
     is_total = share >= _TOTAL_SHARE
@@ -66,7 +68,7 @@ def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
         return "requests keep arriving, and none of them ends"
     for report in reports:
         age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
-        if age_s.isdecimal() and float(age_s) < _CAUSE_S:
+        if age_s.isdecimal() and float(age_s) < _CAUSE_S and "no upstreams" not in error:
             return error[:200]
     return "they get a 5xx status"
 

@@ -297,8 +297,10 @@ class RouteController(Controller):
         row = self._context.state.table("failing_routes").get((claim.namespace, claim.job_id))
         stored = row.routes.get(claim.route.id) if row is not None else None
         job = self._context.state.job(claim.namespace, claim.job_id)
+        deployment = self._context.state.latest_deployment(claim.namespace, claim.job_id)
+        is_deploying = deployment is not None and deployment.active
         return current_failure(
-            backend, reports, stored, job.version if job else 0, self._context.clock.now_ns()
+            backend, reports, stored, job.version if job else 0, is_deploying, self._context.clock.now_ns()
         )
 
     def is_stuck(self, node_id: str) -> bool:

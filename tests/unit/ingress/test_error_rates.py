@@ -34,6 +34,7 @@ def test_after_five_minutes(traffic, is_failing):
     ("last", "arrivals", "is_failing"),
     [
         pytest.param(Requests(1, 0, 1, 900, 900), range(3, 60, 3), True, id="it hangs"),
+        pytest.param(Requests(1, 0, 1, 900, 900), [3, 6, 9], True, id="a pool of clients waits"),
         pytest.param(Requests(1, 0, 1, 900, 900), [3, 40], False, id="two downloads"),
         pytest.param(Requests(1, 0, 1, 10**8, 10**8), range(3, 60, 3), False, id="it is always slow"),
         pytest.param(Requests(1), range(3, 60, 3), False, id="WebSockets"),

@@ -12,6 +12,7 @@ from daemon.api import catalog as api
 from daemon.api.access import MANAGER
 from daemon.api.views import ViewSpec
 from daemon.model.base import NS_PER_S
+from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
 from daemon.model.job import JobSource
@@ -150,6 +151,43 @@ async def test_an_instance_whose_address_the_node_has_lost_is_not_available(kit,
     }
     await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(node, attributes=attributes)))
     assert await health(kit) == ("unhealthy" if is_its_own else "healthy")
+
+
+async def test_a_paused_container_is_not_available(kit):
+    node, job = await kit.node(), make_job(count=2)
+    await deployed(kit, node, job)
+    paused = {f"unique.driver.{job.task_groups[0].tasks[0].driver}.paused": kit.live("web")[0].id}
+    await kit.call(
+        api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(node, attributes=node.attributes | paused))
+    )
+    assert await health(kit) == "degraded"
+    assert "is paused" in (await kit.why("web")).groups[0].lines[0]
+
+
+@pytest.mark.parametrize(
+    ("how", "is_offered", "expected"),
+    [("unreachable", True, "degraded"), ("empty", False, "degraded"), ("empty", True, "healthy")],
+)
+async def test_failing_connections_count_unless_the_job_of_the_upstream_explains_them(
+    kit, how, is_offered, expected
+):
+    node = await kit.node(
+        attributes={"encamp.feature_level": "5", "kernel.name": "linux", "network.bridge": "10.0.0.0/24"}
+    )
+    proxy = SidecarProxy(upstreams=(Upstream(destination_name="db", local_bind_port=5432),))
+    services = [
+        Service(name="web", port_label="80", connect=Connect(sidecar_service=SidecarService(proxy=proxy)))
+    ]
+    if is_offered:
+        services.append(Service(name="db", port_label="81"))
+    await deployed(
+        kit, node, make_job(group={"networks": (Network(mode="bridge"),), "services": tuple(services)})
+    )
+    failing = {"unique.mesh.failing": f"{kit.live('web')[0].id}:5432:{how}"}
+    await kit.call(
+        api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(node, attributes=node.attributes | failing))
+    )
+    assert await health(kit) == expected
 
 
 def restarting(now_ns):

@@ -52,6 +52,20 @@ async def test_destroy_leaves_nothing(driver: DockerDriver, make_task: MakeTask,
         await driver.wait(task.id)
 
 
+async def test_the_fingerprint_names_the_allocation_of_a_paused_container(driver, make_task, client):
+    async def paused():
+        return (await driver.fingerprint()).attributes.get("unique.driver.docker.paused", "")
+
+    task = make_task("sleep 1000")
+    await driver.start(task)
+    client.pause(container_name(task.id))
+    try:
+        assert task.alloc_id in await paused()
+    finally:
+        client.unpause(container_name(task.id))
+    assert task.alloc_id not in await paused()
+
+
 async def test_stop_sends_the_signal_first(driver: DockerDriver, make_task: MakeTask) -> None:
     task = make_task("trap 'echo bye; exit 7' USR1; echo ready; while :; do sleep 0.05; done")
     await driver.start(task)

@@ -4,28 +4,32 @@ import pytest
 
 from daemon.model.connect import Traffic
 from daemon.node.connect.failures import FailingUpstreams
+from daemon.proxy.table import Endpoint, Member, Outbound, Table
 
 
 @pytest.mark.parametrize(
     ("counters", "served", "failing"),
     [
-        pytest.param(lambda t: {"failed": t}, {"db"}, ["a"], id="a firewall"),
-        pytest.param(lambda t: {"denied": t}, {"db"}, ["a"], id="an intention"),
-        pytest.param(lambda t: {"failed": t}, set(), [], id="the upstream is down"),
-        pytest.param(lambda t: {"failed": 500, "connections": 1}, {"db"}, [], id="old failures"),
+        pytest.param(lambda t: {"failed": t}, True, ["a:5432:unreachable"], id="a firewall"),
+        pytest.param(lambda t: {"denied": t}, True, ["a:5432:unreachable"], id="an intention"),
+        pytest.param(lambda t: {"failed": t}, False, ["a:5432:empty"], id="the upstream is down"),
+        pytest.param(lambda t: {"failed": 500, "connections": 1}, True, [], id="old failures"),
         pytest.param(
-            lambda t: {"failed": min(t, 30), "connections": int(t > 30)}, {"db"}, [], id="one success"
+            lambda t: {"failed": min(t, 30), "connections": int(t > 30)}, True, [], id="one success"
         ),
         pytest.param(
-            lambda t: {"failed": min(t, 30), "connections": int(t >= 30)}, {"db"}, [], id="both at once"
+            lambda t: {"failed": min(t, 30), "connections": int(t >= 30)}, True, [], id="both at once"
         ),
     ],
 )
 def test_after_a_minute(counters, served, failing):
+    listener = Outbound(host="127.0.0.1", port=5432, source="web", destination="db", proxies="db-proxy")
+    instances = (Endpoint(host="10.0.0.1", port=1),) if served else ()
+    table = Table(members={"a": Member(listeners=(listener,))}, instances={"db-proxy": instances})
     upstreams = FailingUpstreams()
     for second in range(0, 61, 5):
         traffic = Traffic(
             alloc_id="a", direction="outbound", source="web", destination="db", **counters(second)
         )
-        found = upstreams.update([traffic], served, second)
+        found = upstreams.update([traffic], table, second)
     assert found == failing

@@ -404,5 +404,10 @@ async def test_a_new_instance_ends_the_failure_of_a_route_only_with_a_new_versio
     await kit.watch(report=report)
     await kit.do(api.ALLOC_STOP, id=kit.live("shop")[0].id)
     assert await health_with_next_instance() == "unhealthy"
+    await kit.run(job(tls="none", name="still-broken"))
+    await asyncio.sleep(2)
+    await kit.end_stopped()
+    await kit.route(5)
+    assert (await kit.do(api.JOB_GET, id="shop")).health == "unhealthy", "a submission proves nothing"
     await kit.run(job(tls="none", name="fixed"))
     assert await health_with_next_instance("fixed") == "healthy"

@@ -1,0 +1,51 @@
+"""Finds an instance whose connections to an upstream in the mesh all fail. Pure."""
+
+from __future__ import annotations
+
+from daemon.health.deadlines import Deadlines
+from daemon.model.base import NS_PER_S
+from daemon.model.job import Job, TaskGroup
+from daemon.model.node import MESH_FAILING, failing_upstream
+from daemon.state.state import State
+
+_RECHECK_NS = 10 * NS_PER_S
+
+
+def upstream_problem(state: State, job: Job, deadlines: Deadlines) -> str:
+    """A clause about it, or ""."""
+    if not any(group.connects for group in job.task_groups):
+        return ""
+    for alloc in state.alloc_outlines(*job.key):
+        node, group = state.node(alloc.node_id), job.group(alloc.task_group)
+        if node is None or group is None or alloc.terminal or MESH_FAILING not in node.attributes:
+            continue
+        failing = node.attributes[MESH_FAILING].split(",")
+        for port, (namespace, name) in _destinations(job, group).items():
+            if failing_upstream(alloc.id, port, has_instances=True) in failing:
+                return f"its connections from {node.name} to {name} fail (`encamp connect status` says why)"
+            # the jobs of other namespaces are not to be disclosed, and only nodes know interpolated names
+            is_known = namespace == job.namespace and "${" not in name
+            if is_known and failing_upstream(alloc.id, port, has_instances=False) in failing:
+                deadlines.check_again_in(_RECHECK_NS)
+                if not _is_offered(state, namespace, name):
+                    return f"its connections to {name} fail, because no job runs that service"
+    return ""
+
+
+def _destinations(job: Job, group: TaskGroup) -> dict[int, tuple[str, str]]:
+    """By local port: the namespace and the name."""
+    return {
+        upstream.local_bind_port: (upstream.destination_namespace or job.namespace, upstream.destination_name)
+        for _, connect in group.connects
+        for upstream in connect.upstreams
+    }
+
+
+def _is_offered(state: State, namespace: str, name: str) -> bool:
+    """The health of that job then says whether the service's absence is planned."""
+    groups = (
+        group for job in state.jobs(namespace) if not job.stop for group in job.task_groups if group.count
+    )
+    return any(
+        service.name == name or "${" in service.name for group in groups for service in group.all_services
+    )
