@@ -55,6 +55,7 @@ class Assessment(NamedTuple):
     expected: int = 0
     #: a whole group, or a route, does not serve.
     is_down: bool = False
+    down_groups: frozenset[str] = frozenset()
     #: what is wrong, as a clause.
     problem: str = ""
     #: the ids of some of the allocations that should serve, but do not.
@@ -115,7 +116,8 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
     crashes = _crashes(state, job, deadlines)
     if any(each.missing for each in counted):
         health = JobHealth.RESTARTING if crashes and totals.running else _in_outage(job, found, totals)
-        return found._replace(health=health, problem=_shortage(groups))
+        down_groups = frozenset(name for name, each in groups.items() if each.is_down)
+        return found._replace(health=health, problem=_shortage(groups), down_groups=down_groups)
     if (failing := state.table("failing_routes").get(job.key)) is not None:
         route = max(failing.routes.values(), key=lambda each: each.is_total)
         health = JobHealth.UNHEALTHY if route.is_total else JobHealth.DEGRADED
@@ -204,7 +206,11 @@ def _in_outage(job: Job, found: Assessment, totals: GroupSummary) -> JobHealth:
 
 
 def _shortage(groups: Mapping[str, Census]) -> str:
-    """A clause about the group that is worst off."""
+    """A clause about the groups that are worst off."""
+    down = [f'"{name}"' for name, each in groups.items() if each.is_down]
+    if len(down) > 1:
+        more = f" and {len(down) - _NAMED_MAX} more" if len(down) > _NAMED_MAX else ""
+        return f"no instance available in groups {', '.join(down[:_NAMED_MAX])}{more}"
     name = max(groups, key=lambda name: (groups[name].is_down, groups[name].missing))
     where = f' in group "{name}"' if len(groups) > 1 else ""
     return f"{groups[name].available} of {many(groups[name].wanted, 'instance')} available{where}"

@@ -27,7 +27,10 @@ def has_broken_down(alloc: Allocation) -> bool:
     """Whether an allocation that has ended, or was replaced, had failed by then."""
     if alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST, ClientStatus.UNKNOWN):
         return True
-    return bool(alloc.preempted_by_allocation) or _was_failing(alloc)
+    is_still_down = any(
+        task.last_check_event == EventType.CHECK_PENDING for task in alloc.task_states.values()
+    )
+    return is_still_down or bool(alloc.preempted_by_allocation) or _was_failing(alloc)
 
 
 def _was_failing(alloc: Allocation) -> bool:

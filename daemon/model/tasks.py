@@ -181,6 +181,8 @@ class EventType:
     MAX_RUN_DURATION = "Max Run Duration Exceeded"
     ALLOC_UNHEALTHY = "Alloc Unhealthy"
     CHECK_FAILING = "Check Failing"
+    #: it has not passed since its task was restarted.
+    CHECK_PENDING = "Check Pending"
     CHECK_WARNING = "Check Warning"
     CHECK_PASSING = "Check Passing"
 
@@ -196,7 +198,9 @@ START_FAILURES = frozenset(
 )
 #: events of a task that has not started yet; they say what it waits for.
 WAITS = frozenset({EventType.TEMPLATE, EventType.VAULT, EventType.DOWNLOADING})
-CHECK_EVENTS = frozenset({EventType.CHECK_FAILING, EventType.CHECK_WARNING, EventType.CHECK_PASSING})
+CHECK_EVENTS = frozenset(
+    {EventType.CHECK_FAILING, EventType.CHECK_PENDING, EventType.CHECK_WARNING, EventType.CHECK_PASSING}
+)
 _ENDS = START_FAILURES | {EventType.TERMINATED}
 _STARTS_AND_STOPS = frozenset(
     {EventType.STARTED, EventType.SHUTDOWN_DELAY, EventType.RESTART_SIGNALED, EventType.KILLING}

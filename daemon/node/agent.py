@@ -311,6 +311,7 @@ class NodeAgent:
             networks=self._machine.networks,
             mesh=self._use_mesh,
             volumes=self._volumes,
+            check_mounted=self._machine.volume_probe.check_mounted,
             csi=self._csi,
             fetch_disk=self._migration.fetch,
             holds=self.runners.__contains__,

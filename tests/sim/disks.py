@@ -204,7 +204,13 @@ class SimDiskProbe:
     def __init__(self, machine):
         self._machine = machine
 
+    def check_mounted(self, paths):
+        if paths and not self._machine.volumes_are_mounted:
+            raise OSError("the disk is not mounted")
+
     async def measure(self, paths, limit_s):
+        if not paths:
+            return ()
         first, *others = paths
         free_bytes = 0 if self._machine.volumes_are_full else 1 << 39
         return (Disk(path=first, others=tuple(others), free_bytes=free_bytes, total_bytes=1 << 40),)

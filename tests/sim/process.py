@@ -27,6 +27,7 @@ class Machine:
         self.wall_ahead_s = self.random.uniform(-0.05, 0.05)
         self.disk_slow_s = 0.0
         self.disk_is_full = False
+        self.volumes_are_mounted = True
         self.volumes_are_full = False
         self.process = None
         self.lives = 0

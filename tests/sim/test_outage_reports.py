@@ -386,6 +386,49 @@ async def test_a_drained_instance_whose_replacement_waits_for_a_dependency(user)
     await on_call.is_told("job/default/front", "waiting(.|\n)*shop", severity="critical")
 
 
+@thorough
+@pytest.mark.parametrize("restart", [crash, restart_allocation])
+@story(SINGLE)
+async def test_a_new_version_does_not_excuse_a_restart_that_has_never_come_up(user, restart):
+    on_call = await OnCall.begin(user)
+    before = user.tasks
+    await restart(user)
+    await user.until(lambda: user.tasks and user.tasks != before)
+    user.tasks[0].hang()
+    await asyncio.sleep(40)
+    await user.deploy(user.app, is_broken=True)
+    await on_call.is_told(JOB, "0 of 1", within_s=70, severity="critical")
+
+
+@thorough
+@story(SINGLE)
+async def test_each_further_group_that_goes_down_is_news(user):
+    on_call = await OnCall.begin(user)
+    groups = (service_job(Application(name, 1, 0, group=name)).task_groups[0] for name in ("a", "b"))
+    await user.run_job(Job(id="two", task_groups=tuple(groups)))
+    await asyncio.sleep(20)
+    first, second = sorted(user.observer.running("two"), key=str)
+    first.hang()
+    await on_call.is_told("job/default/two", 'group "a"')
+    on_call.alerts.clear()
+    second.hang()
+    await on_call.is_told("job/default/two", 'groups "a", "b"')
+
+
+@thorough
+@pytest.mark.parametrize("restart", [crash, stop_allocation])
+@story(DATABASE)
+async def test_no_task_starts_on_a_bare_mount_point(user, restart):
+    on_call = await OnCall.begin(user)
+    machine = user.tasks[0].machine
+    machine.volumes_are_mounted = False
+    await restart(user)
+    await on_call.is_told(JOB, "not mounted")
+    assert not user.tasks
+    machine.volumes_are_mounted = True
+    await on_call.hears_of_recovery(within_s=200)
+
+
 # ---- batch work ----
 
 
@@ -423,7 +466,7 @@ async def test_batch_work_that_a_shutdown_cuts_off_has_failed(user):
     await user.run_job(batch_job({}))
     await user.until(lambda: user.observer.running("export"))
     await user.drain_now(*user.observer.running("export"))
-    await on_call.is_told("job/default/export", "has failed(.|\n)*stopped before completing")
+    await on_call.is_told("job/default/export", "has failed(.|\n)*drain or shutdown of node")
 
 
 @thorough
@@ -433,6 +476,16 @@ async def test_a_sysbatch_launch_that_matches_no_node(user):
     job = replace(batch_job({}, policies={}, periodic=EACH_MINUTE), type=JobType.SYSBATCH)
     await user.run_job(replace(job, constraints=(Constraint(l_target="${node.class}", r_target="none"),)))
     await on_call.is_told("launch/default/export/", "cannot be placed(.|\n)*node", within_s=140)
+
+
+@thorough
+@story(SINGLE)
+async def test_a_sysbatch_job_that_is_cut_off_on_one_node_has_failed(user):
+    on_call = await OnCall.begin(user)
+    await user.run_job(replace(batch_job({"run_for": "20s"}, policies={}), type=JobType.SYSBATCH))
+    await asyncio.sleep(5)
+    await user.drain_now(user.observer.running("export")[0])
+    await on_call.is_told("job/default/export", "the job has failed.*drain or shutdown of node")
 
 
 # ---- machines ----

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from pathlib import Path
@@ -22,6 +22,16 @@ class _Seen(msgspec.Struct, frozen=True):
 
     mount_point: str
     was_writable: bool = False
+
+    def is_unmounted(self, present_mount_point: str) -> bool:
+        return Path(present_mount_point) in Path(self.mount_point).parents
+
+
+def _mount_point(path: str) -> str:
+    path = os.path.realpath(path)
+    while path != "/" and not os.path.ismount(path):
+        path = os.path.dirname(path)
+    return path
 
 
 class DiskProbe:
@@ -45,6 +55,16 @@ class DiskProbe:
             return await asyncio.wait_for(asyncio.wrap_future(self._running), limit_s)
         except TimeoutError:
             return (Disk(path=self._path, problem="its file system does not respond"),)
+
+    def check_mounted(self, paths: Iterable[str]) -> None:
+        """Keep a task from writing to a bare mount point, where its data would vanish. Blocking. Raises: OSError."""
+        seen = self._load() if self._stored is None else self._seen
+        for path in paths:
+            if (former := seen.get(path)) is not None and former.is_unmounted(_mount_point(path)):
+                raise OSError(
+                    f"the volume at {path} was on {former.mount_point}, which is not mounted; mount it or, if you "
+                    f"have moved the data, delete {self._memory} and restart the agent"
+                )
 
     def _measure(self, paths: Mapping[str, bool], result: Future[tuple[Disk, ...]]) -> None:
         disks: dict[object, Disk] = {}
@@ -90,11 +110,9 @@ class DiskProbe:
             return {}
 
     def _problem(self, path: str, found: os.statvfs_result) -> str:
-        mount_point = os.path.realpath(path)
-        while mount_point != "/" and not os.path.ismount(mount_point):
-            mount_point = os.path.dirname(mount_point)
+        mount_point = _mount_point(path)
         former = self._seen.get(path, _Seen(mount_point))
-        if Path(mount_point) in Path(former.mount_point).parents:
+        if former.is_unmounted(mount_point):
             return f"{former.mount_point} is no longer mounted"
         is_writable = not found.f_flag & os.ST_RDONLY
         self._seen[path] = _Seen(mount_point, is_writable or former.was_writable)

@@ -37,7 +37,7 @@ class VolumeDisks:
         await asyncio.sleep(_FIRST_S)
         while True:
             paths = self._paths()
-            self.disks = await self._probe.measure(paths, _CHECK_S) if paths else ()
+            self.disks = await self._probe.measure(paths, _CHECK_S) if paths or self.disks else ()
             problems = [
                 (VOLUME_PROBLEM + path, problem)
                 for disk in self.disks

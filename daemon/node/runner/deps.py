@@ -76,5 +76,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     random_: random.Random
     #: the agent as Consul's clients see it; None: it does not serve them.
     consul: Callable[[], LocalAgent | None] = lambda: None
+    #: raises OSError if the disk of one of these directories is no longer mounted. Blocking.
+    check_mounted: Callable[[list[str]], None] = lambda paths: None
     #: None: tasks get no API socket.
     serve_api: ServeApi | None = None

@@ -22,6 +22,7 @@ from daemon.aio.scope import Scope
 from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK
+from daemon.model.volume import source_of
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
@@ -199,6 +200,11 @@ class TaskRunner:
             return self._failed(attempt, error.message, recoverable=error.recoverable)
         try:
             start = await self.hooks.prestart(driver.capabilities)
+            if placed.group.volumes:
+                volumes = {**start.volumes, **self._deps.view().host_volumes}
+                sources = {source_of(each, placed.alloc.index) for each in placed.group.volumes.values()}
+                paths = [volume.path for name, volume in volumes.items() if name in sources]
+                await asyncio.to_thread(self._deps.check_mounted, paths)
             config = await asyncio.to_thread(
                 build, placed, self._name, attempt, start, layout=self._layout, node=self._deps.view()
             )

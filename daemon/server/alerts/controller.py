@@ -124,6 +124,9 @@ class AlertController(Controller):
 
         reported = list(state.table("reported").values())
         self._tracker.update(self._derive(healths), reported, is_undecided, clock.now_ns(), clock.wall_ns())
+        for (namespace, job_id), health in healths.items():
+            if health.down_groups:
+                self._tracker.note_down_groups(f"job/{namespace}/{job_id}", health.down_groups)
         notifiers = list(state.table("notifiers").values())
         self._groupings = {each.name: self._groupings.get(each.name, Grouping()) for each in notifiers}
         said: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}

@@ -50,7 +50,7 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
         if alert.job_id and alert.status != "resolved":
             lines = (
                 *lines,
-                f"See `encamp job why -namespace {alert.namespace} {shlex.quote(alert.job_id)}`.",
+                f"See `encamp job why -namespace {alert.namespace} {shlex.quote(job.id if job else alert.job_id)}`.",
             )
         listed.append(replace(alert, details=tuple(line[:_LINE_LENGTH] for line in lines)))
     counts = Counter(str(each.status) for each in alerts)

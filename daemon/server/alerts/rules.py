@@ -51,6 +51,8 @@ class Span:
     #: the same for its latest time as a critical one; 0: it has had none.
     critical_first_ns: int = 0
     critical_last_ns: int = 0
+    #: the groups of its job that have been down meanwhile.
+    down_groups: frozenset[str] = frozenset()
 
     def note_critical(self, now_ns: int, before_ns: int) -> None:
         """`before_ns`: the time of the previous pass."""
@@ -113,6 +115,13 @@ class Tracker:
         self._inherited = {}
         unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
         self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
+
+    def note_down_groups(self, id_: str, names: frozenset[str]) -> None:
+        """The outage of a further group is a new one, although the alert of its job is open already."""
+        if (span := self.spans.get(id_)) is not None:
+            if span.down_groups and not names <= span.down_groups:
+                span.critical_first_ns = self.now_ns
+            span.down_groups |= names
 
     def news(
         self, notifier: StoredNotifier, said: Mapping[str, Reported], silences: Sequence[Silence]

@@ -65,7 +65,7 @@ class RouteFailureController(Controller):
             if problem := routes.problems.get(id_):
                 failure = RouteFailure(text=f"route {id_}: {problem}")
             elif failure is None and backend.upstreams and is_unserved:
-                failure = RouteFailure(text=f"route {id_} has no working ingress node")
+                failure = RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
             elif failure is None and status.has_expired(backend.claim.route):
                 failure = RouteFailure(text=f"route {id_} has an expired certificate")
             if failure is not None:

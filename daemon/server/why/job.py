@@ -141,13 +141,23 @@ def why(
     if headline and assessment.problem:
         headline = f"{assessment.problem}; {headline}"
     headline = headline or queued or _unevaluated(state, job, evals)
+    headline = headline or _headline(job, groups, assessment, behind=is_behind(job, allocs))
     return replace(
         answer,
         ok=not (job.stop or queued or assessment.problem) and all(not group.lines for group in groups),
-        headline=headline or _headline(job, groups, assessment, behind=is_behind(job, allocs)),
+        headline=headline + (_cut_off(job, allocs) if assessment.severity.is_problem else ""),
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
     )
+
+
+def _cut_off(job: Job, allocs: list[Allocation]) -> str:
+    """A further sentence about batch work that a drain has ended, or ""."""
+    current = (each for each in allocs if each.job_version == job.version and not each.next_allocation)
+    ended = next((each for each in current if each.desired_transition.migrate_disable_placement), None)
+    if ended is None:
+        return ""
+    return f" The drain or shutdown of node {ended.node_name} has cut off {ended.name}."
 
 
 def _of_parent(
@@ -226,7 +236,9 @@ def _headline(job: Job, groups: list[GroupWhy], found: Assessment, *, behind: bo
                 f"the job has finished, but {many(undone, 'allocation')} stopped before completing and will "
                 "not be rescheduled automatically."
             )
-            return cut if undone else "the job has completed."
+            if undone:
+                return cut
+            return f"the job has failed: {found.problem}." if found.problem else "the job has completed."
         if found.problem:
             return f"{found.health}: {found.problem}."
         if found.phase is JobPhase.DEPLOYING:

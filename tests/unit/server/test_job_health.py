@@ -16,7 +16,7 @@ from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
 from daemon.model.job import JobSource
-from daemon.model.node import DriverInfo
+from daemon.model.node import DriverInfo, NodeNetwork
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
 from daemon.model.service import Check, Health, Service, ServiceInstance
@@ -27,7 +27,7 @@ from daemon.server.views.tables import TABLES, Indexes
 from daemon.state.allocs.task_packing import mentions_restart, pack_states
 from daemon.state.commands import AllocClientUpdate, ClientUpdate
 from daemon.state.state import State
-from tests.support.serverkit import make_job
+from tests.support.serverkit import make_job, make_node
 
 HUGE = {"resources": Resources(cpu=100, memory_mb=900_000)}
 NEVER = ReschedulePolicy(attempts=0, unlimited=False)
@@ -172,7 +172,14 @@ async def test_failing_connections_count_unless_the_job_of_the_upstream_explains
     kit, how, is_offered, expected
 ):
     node = await kit.node(
-        attributes={"encamp.feature_level": "5", "kernel.name": "linux", "network.bridge": "10.0.0.0/24"}
+        attributes={"encamp.feature_level": "5", "kernel.name": "linux", "network.bridge": "10.0.0.0/24"},
+        node_resources=replace(
+            make_node("n").node_resources,
+            networks=(
+                NodeNetwork(device="eth0", ip="10.0.0.1"),
+                NodeNetwork(device="br0", ip="", mode="bridge"),
+            ),
+        ),
     )
     proxy = SidecarProxy(upstreams=(Upstream(destination_name="db", local_bind_port=5432),))
     services = [

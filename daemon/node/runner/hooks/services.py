@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from daemon.model.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
 from daemon.model.service import ALLOC_MODES, Health, ServiceInstance
-from daemon.model.tasks import EventType
+from daemon.model.tasks import EventType, TaskState
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
@@ -188,12 +188,21 @@ class ServiceHook:
         name = change.task or next(main, "")
         if not name:
             return
-        # a first result is news only if it ends a failure, because many programs fail it while they start
-        last = self._core.tasks[name].record.state.last_check_event
-        had_failed = last == EventType.CHECK_FAILING or (not last and self._core.record.healthy is False)
-        if not change.is_first or (had_failed and change.status is not Health.FAILING):
-            event = task_events.note(_CHECK_EVENTS[change.status], self._deps.now_ns(), change.text)
+        kind = _CHECK_EVENTS[change.status]
+        if change.is_first:
+            kind = self._first_event(kind, self._core.tasks[name].record.state)
+        if kind:
+            event = task_events.note(kind, self._deps.now_ns(), change.text)
             self._post(i.ForTask(task=name, input=i.Note(event=event)))
+
+    def _first_event(self, kind: str, task: TaskState) -> str:
+        """Many programs fail their first check while they start, so most first results are no news."""
+        last = task.last_check_event
+        is_down = last in (EventType.CHECK_FAILING, EventType.CHECK_PENDING)
+        is_down |= not last and self._core.record.healthy is False
+        if kind != EventType.CHECK_FAILING:
+            return kind if is_down else ""
+        return EventType.CHECK_PENDING if task.restarts and not is_down else ""
 
     def _report(self) -> None:
         """Report the status of the checks to the core, if it has changed."""

@@ -3,6 +3,9 @@
 import os
 import shutil
 import threading
+from contextlib import nullcontext
+
+import pytest
 
 from daemon.node.disk.probe import DiskProbe
 
@@ -38,6 +41,8 @@ async def test_a_disk_that_was_unmounted_is_a_problem_until_it_is_back_also_for_
         monkeypatch.setattr(os.path, "ismount", mounts.__contains__)
         [disk] = await DiskProbe(tmp_path / "mounts.json").measure({path: True})
         assert disk.problem == problem
+        with pytest.raises(OSError, match="is not mounted") if problem else nullcontext():
+            DiskProbe(tmp_path / "mounts.json").check_mounted([path])
 
 
 async def test_a_read_only_disk_is_a_problem_only_if_it_was_writable(tmp_path, monkeypatch):
