@@ -78,6 +78,8 @@ class Transitions:
     def _is_planned_replacement(self, alloc: Allocation, is_group_down: bool) -> bool:
         """Replacements that are replaced in turn before they serve share the deadline of the first."""
         chain = self._predecessors(alloc)
+        if not chain:
+            return False  # `system gc` has deleted what would show that it was planned
         if self._lacks_input(alloc) or any(map(has_broken_down, chain)) or len(chain) >= _CHAIN_MAX:
             return False
         limit_ns = slowest_rules(self._group).healthy_deadline_ns
@@ -85,7 +87,7 @@ class Transitions:
         if unproven and self._deadlines.has_passed(unproven[-1].create_time_ns + limit_ns):
             return False
         # `alloc stop` is an order, and no deployment or drain watches over its replacement
-        if not (chain and chain[-1].desired_transition.is_order and is_group_down):
+        if not (chain[-1].desired_transition.is_order and is_group_down):
             return True
         usual_ns = self._start_time_ns(chain[-1])
         if usual_ns is None and any(task.started_at_ns for task in self._main_tasks(alloc)):

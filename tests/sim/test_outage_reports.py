@@ -301,6 +301,8 @@ async def test_planned_work_does_not_excuse_an_outage_that_began_before_it(user,
         await asyncio.sleep(25)
         await remedy(user)
     await on_call.is_told(JOB, "0 of 1", within_s=30, severity="critical")
+    await collect_garbage(user)
+    assert JOB in await user.alert_ids()
 
 
 @thorough

@@ -15,6 +15,7 @@ class FailingUpstreams:
 
     def __init__(self) -> None:
         self._windows: dict[tuple[str, str], tuple[ErrorWindow, Traffic]] = {}
+        self._failing: set[str] = set()
 
     def update(self, traffic: Iterable[Traffic], table: Table, now_s: float) -> list[str]:
         """Returns a `failing_upstream` for each."""
@@ -30,7 +31,11 @@ class FailingUpstreams:
             listener = listeners.get((counters.alloc_id, counters.destination))
             if listener is None or counters.direction != "outbound":
                 continue
-            has_instances = bool(table.instances.get(listener.proxies))
+            # the loss of an upstream's instances is no recovery from being unable to reach them
+            was_unreachable = (
+                failing_upstream(counters.alloc_id, listener.port, has_instances=True) in self._failing
+            )
+            has_instances = was_unreachable or bool(table.instances.get(listener.proxies))
             entry = failing_upstream(counters.alloc_id, listener.port, has_instances=has_instances)
             # so an upstream that has instances again begins with a clean record
             key = entry, counters.source
@@ -46,4 +51,5 @@ class FailingUpstreams:
             self._windows[key] = window, counters
             if window.rate(now_s).is_failing:
                 failing.add(entry)
+        self._failing = failing
         return sorted(failing)

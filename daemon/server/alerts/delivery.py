@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.model.alert import OUTAGE_NS, Alert, Message, Reported, StoredNotifier, check_secrets
+from daemon.model.alert import UPTIME_NS, Alert, Message, Reported, StoredNotifier, check_secrets
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.scopes import DEFAULT
@@ -36,6 +36,8 @@ log = logging.getLogger("encamp.alerts")
 HEARTBEAT_S = 60.0
 RETRY_S, RETRY_MAX_S = 5.0, 120.0
 _PROCESSES_MAX = 8
+#: a leader that was suspended writes again within this time, or learns that it has been replaced.
+_CONFIRM_S = 15.0
 #: heartbeats stop when a message has been failing for this long.
 _STUCK_NS = 600 * NS_PER_S
 
@@ -145,6 +147,8 @@ class Deliveries(Controller):
         has_warned = False
         while row := self._context.state.table("notifiers").get(name):
             next_s = clock.mono_s() + HEARTBEAT_S
+            if self._obstacle(began_ns):
+                await asyncio.sleep(_CONFIRM_S)
             if obstacle := self._obstacle(began_ns):
                 has_warned = has_warned or await self._warn_past_queue(row, obstacle)
             elif not (row.error and row.queue and clock.wall_ns() > row.queue[0].time_ns + _STUCK_NS):
@@ -159,7 +163,10 @@ class Deliveries(Controller):
         if error := failing_loops().get("alerts"):
             return f"the leader keeps failing with {error}"
         uptime = self._context.state.table("uptime").get("")
-        if uptime is not None and self._context.clock.now_ns() > max(began_ns, uptime.alive_ns) + OUTAGE_NS:
+        if (
+            uptime is not None
+            and self._context.clock.now_ns() > max(began_ns, uptime.alive_ns) + 2 * UPTIME_NS
+        ):
             return "the leader cannot write to its log; its disk may be full"
         return ""
 

@@ -33,3 +33,6 @@ def test_after_a_minute(counters, served, failing):
         )
         found = upstreams.update([traffic], table, second)
     assert found == failing
+    assert upstreams.update([traffic], Table(members=table.members), 65) == failing, (
+        "losing instances mends nothing"
+    )
