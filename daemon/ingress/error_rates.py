@@ -41,11 +41,12 @@ class ErrorWindow:
     def note_arrivals(self, now_s: float, ended: Requests | None, *, has_arrivals: bool) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
         if ended is not None:
-            total, _, timed, _, longest_us = ended
+            total, errors, timed, _, longest_us = ended
             if self._hangs(now_s):
                 self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
             self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
-            self._was_quick = timed > 0 and longest_us < _QUICK_US
+            if not errors:  # those may have waited for an instance
+                self._was_quick = timed > 0 and longest_us < _QUICK_US
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
         if ended is None and has_arrivals:
@@ -53,6 +54,11 @@ class ErrorWindow:
                 self._first_arrival_s = now_s
             self._last_arrival_s = now_s
             self._arrivals += 1
+
+    def forget_failures(self) -> None:
+        """For new instances. How quickly the route should respond stays known."""
+        self._samples.clear()
+        self._arrivals = 0
 
     def add(self, now_s: float, requests: int, errors: int, abandoned: int) -> None:
         """`errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response."""

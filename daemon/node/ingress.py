@@ -178,16 +178,15 @@ class NodeIngress:
         for frontend in self._table.config.frontends:
             id_ = frontend.route.id
             instances = set(self._table.pools.get(frontend.pool, ()))
-            window, former = before.get(id_, (None, set()))
-            if window is None or instances.isdisjoint(former):
-                window = ErrorWindow()
-            else:
-                new = report.requests.get(id_, Requests())
-                forwarded = new.total - report.unforwarded.get(id_, 0)
-                window.note_arrivals(now_s, new if forwarded else None, has_arrivals=frontend.pool in asked)
-                window.add(now_s, forwarded, new.errors, report.abandoned.get(id_, 0))
-                if not forwarded and frontend.pool not in asked:
-                    instances = former  # so that a rolling update without traffic counts as a replacement
+            window, former = before.get(id_) or (ErrorWindow(), set())
+            new = report.requests.get(id_, Requests())
+            forwarded = new.total - report.unforwarded.get(id_, 0)
+            window.note_arrivals(now_s, new if forwarded else None, has_arrivals=frontend.pool in asked)
+            window.add(now_s, forwarded, new.errors, report.abandoned.get(id_, 0))
+            if instances.isdisjoint(former):
+                window.forget_failures()
+            elif not forwarded and frontend.pool not in asked:
+                instances = former  # so that a rolling update without traffic counts as a replacement
             self._windows[id_] = window, instances
         rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
         return {id_: rate for id_, rate in rates.items() if rate.requests}

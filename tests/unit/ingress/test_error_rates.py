@@ -48,3 +48,13 @@ def test_requests_arrive_and_none_ends(last, arrivals, is_failing):
     assert window.rate(60).is_failing == is_failing
     window.note_arrivals(61, last, has_arrivals=True)
     assert not window.rate(61).is_failing
+
+
+def test_new_instances_that_hang_are_measured_by_the_old_ones():
+    window = ErrorWindow()
+    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True)
+    window.note_arrivals(9, Requests(1, 1, 1, 6 * 10**6, 6 * 10**6), has_arrivals=True)
+    window.forget_failures()
+    for second in range(12, 45, 3):
+        window.note_arrivals(second, None, has_arrivals=True)
+    assert window.rate(45).is_failing
