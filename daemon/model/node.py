@@ -18,6 +18,8 @@ MESH_FAILING = "unique.mesh.failing"
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.
 LEAVE_MARK = "leave"
+#: beside it: the machine was not shutting down, so an operator has taken the node out of service.
+BY_HAND_MARK = "by_hand"
 #: the message of the event with which a node is lost.
 HEARTBEAT_MISSED = "Node heartbeat missed"
 #: begins the event of a change of eligibility.
@@ -278,9 +280,8 @@ class Node(Wire, frozen=True, kw_only=True):
     @property
     def is_retired(self) -> bool:
         """True when an operator has drained it, so that nobody expects it to return."""
-        return (
-            self.is_drained and self.last_drain is not None and self.last_drain.meta.get(LEAVE_MARK) != "true"
-        )
+        meta = self.last_drain.meta if self.last_drain is not None else {}
+        return self.is_drained and (meta.get(LEAVE_MARK) != "true" or BY_HAND_MARK in meta)
 
     @property
     def quarantined(self) -> bool:

@@ -6,7 +6,6 @@ memory that crashes. All methods block, except `driver_host`.
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,6 +21,7 @@ from daemon.node.identity import DirectoryLock, Identity, boot_id, load_identity
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
+from daemon.node.system_state import system_state
 from daemon.node.usage.file import UsageFile
 from daemon.node.volumes.plugins import VolumePlugins
 from plugins.alloc_user import DYNAMIC_UIDS
@@ -76,15 +76,7 @@ class Machine:
 
     def is_shutting_down(self) -> bool:
         """True when systemd is shutting the machine down, which ends all tasks."""
-        if not Path("/run/systemd/system").is_dir():
-            return False
-        try:
-            said = subprocess.run(
-                ["systemctl", "is-system-running"], capture_output=True, timeout=2, check=False
-            )
-        except (OSError, subprocess.TimeoutExpired):
-            return False
-        return said.stdout.strip() == b"stopping"
+        return system_state() == "stopping"
 
     def driver_host(self) -> DriverHost:
         """The thread on which the drivers run."""

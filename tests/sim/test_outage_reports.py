@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.cli.commands.node_leave import drain_meta
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import (
@@ -522,18 +523,24 @@ async def test_a_lost_node_is_listed_until_it_returns_or_is_dismissed(user, is_c
 
 
 @thorough
+@pytest.mark.parametrize("machine", ["stopping", "", "running"])
 @story(SINGLE)
-async def test_a_machine_that_does_not_return_from_its_reboot(user):
+async def test_a_node_that_has_left_is_missed_unless_an_operator_has_stopped_its_unit(user, machine):
     on_call = await OnCall.begin(user)
     node = spare_node(user)
     leave = api.NodeDrainRequest(
-        node_id=node.identity.node_id, drain_spec=api.DrainSpec(), meta={"leave": "true"}
+        node_id=node.identity.node_id,
+        drain_spec=api.DrainSpec(),
+        meta=drain_meta(took_work=True, machine=machine),
     )
     await user.call(api.NODE_DRAIN, leave)
     await asyncio.sleep(5)
     node.reboot()
     await on_call.hears_nothing(280)
-    await on_call.is_told(f"node/{node.name}/down", "is down")
+    if machine == "running":
+        await on_call.hears_nothing()
+    else:
+        await on_call.is_told(f"node/{node.name}/down", "is down")
 
 
 @thorough

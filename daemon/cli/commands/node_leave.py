@@ -14,7 +14,8 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
-from daemon.model.node import LEAVE_MARK, Node
+from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, Node
+from daemon.node.system_state import system_state
 
 #: after the deadline, tasks still have their kill timeouts.
 STOPPING_S = 60.0
@@ -54,7 +55,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         NODE_DRAIN,
         node_id=node_id,
         drain_spec=DrainSpec(deadline_ns=int(length_s * NS_PER_S)),
-        meta={LEAVE_MARK: str(taking).lower(), "message": "the machine shuts down"},
+        meta=drain_meta(took_work=taking, machine=system_state()),
     )
     until_s = time.monotonic() + max(length_s, 0.0) + STOPPING_S
     while (found := _get(session, node_id)).allocations or found.node.drain_strategy is not None:
@@ -66,6 +67,14 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         time.sleep(LOOK_S)
     session.console.line("Nothing runs on this node any more")
     return 0
+
+
+def drain_meta(*, took_work: bool, machine: str) -> dict[str, str]:
+    """`machine`: its state by systemd. Stopping the unit on a machine that stays up is how a node is retired."""
+    meta = {LEAVE_MARK: str(took_work).lower(), "message": "the machine shuts down"}
+    if machine in ("running", "degraded"):
+        meta[BY_HAND_MARK] = "true"
+    return meta
 
 
 def _return(session: Session, node_id: str) -> int:

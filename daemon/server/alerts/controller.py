@@ -117,6 +117,12 @@ class AlertController(Controller):
             # requests cannot fail where none gets through
             if alert.kind == "route" and f"{alert.id.rpartition('/')[0]}/unavailable" in self._tracker.alerts:
                 return True
+            # the error that shows the cause is forgotten sooner than the failure itself
+            if (
+                alert.id.endswith("/unreachable")
+                and f"{alert.id.rpartition('/')[0]}/errors" in self._tracker.alerts
+            ):
+                return True
             if not alert.job_id:
                 return self._survey.is_undecided(alert)
             found = healths.get((alert.namespace, alert.job_id))
