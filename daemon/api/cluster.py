@@ -15,8 +15,8 @@ class ServerStatusResponse(Answer, frozen=True, kw_only=True):
     cluster_id: str = ""
     #: how many servers it waits for before a cluster is founded.
     bootstrap_expect: int = 0
-    #: ids of the first servers of its cluster, and the first entry of their logs; set only when it founded that
-    #: cluster.
+    #: ids of the first servers of its cluster, and the first entries of their logs; set only when it is one of
+    #: them.
     founders: tuple[str, ...] = ()
     beginning: bytes = b""
     #: `host:port` at which it gossips with its region; "" while it does not.

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from daemon.consensus.port import Entry, EntryKind, HardState
 from daemon.consensus.proposals import encoded
-from daemon.consensus.raft.members import Member, Members, checked
+from daemon.consensus.raft.members import Member, Members, checked, read_members
 from daemon.model.base import encode
 from daemon.model.server import ServerRecord
 from daemon.state.commands.cluster import ClusterInit
@@ -30,6 +30,11 @@ class InitialLog(NamedTuple):
     entries: tuple[Entry, ...]
     hard_state: HardState
 
+    @property
+    def server_ids(self) -> tuple[str, ...]:
+        """The servers that start with this log."""
+        return tuple(member.id for member in read_members(self.entries[0].data).members)
+
 
 def members_of_records(servers: Sequence[ServerRecord]) -> Members:
     """A set with these servers, all of them voters."""
@@ -40,6 +45,13 @@ def members_of_records(servers: Sequence[ServerRecord]) -> Members:
 def first_entries(cluster_id: str, servers: Sequence[ServerRecord], time_ns: int) -> InitialLog:
     """The start of a new cluster's log, which is the same on each of its first servers."""
     return _initial_log(cluster_id, servers, time_ns, 0, 1, "")
+
+
+def stored_first_entries(cluster_id: str, log: Sequence[Entry]) -> InitialLog | None:
+    """The start of the cluster's log, if `log` has nothing else. Every leader adds an entry of a later term."""
+    if [(entry.index, entry.term) for entry in log[:3]] != [(1, 1), (2, 1)]:
+        return None
+    return InitialLog(cluster_id, tuple(log), HardState(term=1))
 
 
 def recovery_entries(

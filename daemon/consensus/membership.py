@@ -20,7 +20,7 @@ from uuid import uuid4
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.consensus.applying import Consumer, tell_reset, unknown
-from daemon.consensus.bootstrap import InitialLog, first_entries, recovery_entries
+from daemon.consensus.bootstrap import InitialLog, first_entries, recovery_entries, stored_first_entries
 from daemon.consensus.engine import Engine
 from daemon.consensus.logstore import LogStore
 from daemon.consensus.options import LogOptions
@@ -60,6 +60,9 @@ class Membership:
         self.consumers: tuple[Consumer, ...] = ()
         #: None while this server belongs to no cluster.
         self.engine: Engine | None = None
+        #: what the other first servers of the cluster must start with. Without it they cannot vote, and if that is
+        #: true of most, no leader is ever elected. So it is known whenever the cluster id is, until there is a leader.
+        self.initial: InitialLog | None = None
         self.snapshotter: Snapshotter
         self.state: State
         #: increases when the role, the leader, the members or the fault may have changed.
@@ -90,6 +93,7 @@ class Membership:
         await self._restore(state_type)
         store = self.store
         if store.cluster_id:
+            self.initial = stored_first_entries(store.cluster_id, self._restored.entries)
             await self._start_engine()
         elif store.last_index:
             await self.recover_alone(ServerRecord(id=store.server_id, feature_level=SCHEMA))
@@ -104,6 +108,7 @@ class Membership:
 
     async def start_with(self, initial: InitialLog) -> None:
         """Start as one of the first servers of a cluster that another server bootstraps."""
+        self.initial = initial
         await self._write_initial(initial)
         await self._start_engine()
 
@@ -119,6 +124,7 @@ class Membership:
         server.
         """
         store = self.store
+        self.initial = None
         await self._stop_engine()
         self._restored = await self._in_writer(restore, store, type(self.state))
         term = max(store.hard_state.term, await self._in_writer(store.term, store.last_index))

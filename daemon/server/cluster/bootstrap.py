@@ -57,8 +57,6 @@ class Bootstrap:
         self._region = region
         self._pool = pool
         self._wan = wan
-        self._beginning = b""
-        self._founders: tuple[str, ...] = ()
         self._pledged_to = ""
         self._pledged_until_s = 0.0
         self._random = random.Random(record.id)
@@ -78,13 +76,16 @@ class Bootstrap:
 
     def status(self) -> api.ServerStatusResponse:
         """What this server reports about itself."""
+        cluster_id = self._log.cluster_id
+        # without a cluster id, the entries are not on disk yet
+        initial = self._log.membership.initial if cluster_id else None
         return api.ServerStatusResponse(
             index=self._log.state.index,
             server=self._record,
-            cluster_id=self._log.cluster_id,
+            cluster_id=cluster_id,
             bootstrap_expect=self._config.bootstrap_expect,
-            founders=self._founders,
-            beginning=self._beginning,
+            founders=initial.server_ids if initial else (),
+            beginning=encode((initial.entries, initial.hard_state)) if initial else b"",
             gossip_address=self._pool.address if self._pool is not None else "",
             gossip_wan_address=self._wan.address if self._wan is not None else "",
             region=self._region,
@@ -165,9 +166,7 @@ class Bootstrap:
                 self.waits_for = f"server {other.server.name} follows {answer.promised_to}"
                 return
         servers = (self._record, *(other.server for other in step.others.values()))
-        beginning = await self._log.membership.bootstrap(servers)
-        self._founders = tuple(server.id for server in servers)
-        self._beginning = encode((beginning.entries, beginning.hard_state))
+        await self._log.membership.bootstrap(servers)
 
     async def _announce(self) -> None:
         """Register this server until the cluster has its record and it is a member."""

@@ -289,6 +289,13 @@ class LeaderRouter:
                 no_leader=True,
             )
         voters = log.core.config.voters
+        if not voters:
+            return Unavailable(
+                "no leader: this server is new, and no leader of its cluster has contacted it yet. "
+                "Query another server",
+                retry_after_s=1,
+                no_leader=True,
+            )
         return Unavailable(
             f"no leader: this server has had no contact with a leader for {log.last_contact_s:.0f} s; "
             f"{len(voters) // 2 + 1} of the {len(voters)} servers must be up and reach each other. Query "

@@ -6,6 +6,7 @@ A key of the job file that the first release does not know, `quote` of the `logs
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -56,6 +57,26 @@ class Upgrade:
         for member in self.cluster.members.values():
             member.environment = self.old
 
+    def start(self) -> None:
+        """Let one server found the cluster, and the others join it.
+
+        Released servers that found a cluster together never elect a leader if the founder's disk is slow.
+        """
+        cluster = self.cluster
+        cluster.expect = 0
+        cluster.write()
+        config = cluster.servers["server1"].place / "agent.hcl"
+        alone = re.sub(r"retry_join = \[.*\]", "retry_join = []", config.read_text())
+        config.write_text(alone.replace("bootstrap_expect = 0", "bootstrap_expect = 1"))
+        for member in cluster.members.values():
+            member.start()
+
+        def voters() -> int:
+            return cluster.run("operator", "raft", "list-peers", environment=self.old).stdout.count("true")
+
+        wait_for("the nodes", lambda: cluster.ready_nodes() == 2, 60, lambda: logs(cluster))
+        wait_for("three voters", lambda: voters() == 3, 60, lambda: logs(cluster))
+
     def upgrade(self, member: Member) -> None:
         """As its operator does it: stop, install, start."""
         member.stop()
@@ -104,8 +125,7 @@ def upgrade(tmp_path: Path, level: int) -> Iterator[Upgrade]:
         pytest.skip("this clone has no history: `git fetch --unshallow` brings the releases")
     made = Upgrade(tmp_path, released, level)
     try:
-        made.cluster.start()
-        wait_for("the nodes", lambda: made.cluster.ready_nodes() == 2, 60, lambda: logs(made.cluster))
+        made.start()
         with serving(Web({"/fetched": b"hello"})) as web:
             made.web = web.url
             yield made

@@ -11,6 +11,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
+from daemon.consensus.membership import Membership
 from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, Unavailable
@@ -174,3 +175,31 @@ async def test_workers_of_those_who_follow_evaluate_for_the_leader(network: Netw
     os.kill(leader.server.workers.pid(own), signal.SIGCONT)
     for number in range(8):
         assert await placed(leader, f"job-{number}") == 1
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["slow disk", "restart"])
+async def test_a_cluster_forms_although_its_founder_is_interrupted_after_its_first_write(
+    network: Network, monkeypatch, restarts: bool
+) -> None:
+    write = Membership._in_writer
+    stalled = []
+
+    async def write_and_stall_once(membership, *call):
+        result = await write(membership, *call)
+        if membership.store.cluster_id and not stalled:
+            stalled.append(membership.store)
+            await asyncio.sleep(5)  # sleep: virtual; the others ask several times meanwhile
+        return result
+
+    monkeypatch.setattr(Membership, "_in_writer", write_and_stall_once)
+    hosts = await network.three()
+    await until("the first write", lambda: stalled)
+    if restarts:
+        founder = next(host for host in hosts if host.store in stalled)
+        founder.is_cut = True
+        await founder.restart()
+        founder.is_cut = False
+    leader = await network.leader()
+    await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
+    for host in hosts:
+        await until("the job", lambda host=host: host.server.context.state.job("default", "one"))
