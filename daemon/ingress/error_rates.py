@@ -21,6 +21,14 @@ _ARRIVALS_MIN, _HANG_S, _QUICK_US = 6, 25.0, 5_000_000
 _POOL_MIN = 3
 
 
+class Stalls(NamedTuple):
+    """Counts the connections to a route's instances that have long been waiting for data."""
+
+    unanswered: int
+    #: those of them that have not received a single byte, so that they cannot be idle WebSockets.
+    never_answered: int
+
+
 class _Sample(NamedTuple):
     time_s: float
     requests: int
@@ -37,6 +45,8 @@ class ErrorWindow:
         #: since a request has last ended: how often others have arrived, and when first and last.
         self._arrivals = 0
         self._first_arrival_s = self._last_arrival_s = 0.0
+        #: measured while `may_hang`; None: unknown.
+        self.stalls: Stalls | None = None
 
     def note_arrivals(self, now_s: float, ended: Requests | None, *, has_arrivals: bool) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
@@ -83,12 +93,22 @@ class ErrorWindow:
         continues = any(map(failed, self._latest(now_s, _BURST_S)))
         return ErrorRate(requests=requests, errors=errors, is_failing=is_high and continues)
 
+    def may_hang(self, now_s: float) -> bool:
+        """Whether a request has been open for unusually long, and no other has ended since."""
+        return self._was_quick and self._arrivals > 0 and now_s - self._first_arrival_s >= _HANG_S
+
     def _hangs(self, now_s: float) -> bool:
-        if not self._was_quick:
+        if not self.may_hang(now_s):
             return False
+        waiting = self._arrivals
+        if self.stalls is not None:
+            if not self.stalls.unanswered:
+                return False  # downloads or uploads
+            # requests that arrive together are noted as one arrival
+            waiting = max(waiting, self.stalls.never_answered)
         if not self._has_long_requests:
-            return self._arrivals >= _POOL_MIN and now_s - self._first_arrival_s >= _HANG_S
-        return self._arrivals >= _ARRIVALS_MIN and self._last_arrival_s - self._first_arrival_s >= _HANG_S
+            return waiting >= _POOL_MIN
+        return waiting >= _ARRIVALS_MIN and self._last_arrival_s - self._first_arrival_s >= _HANG_S
 
     def _latest(self, now_s: float, period_s: float) -> list[_Sample]:
         found: list[_Sample] = []

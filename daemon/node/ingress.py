@@ -27,6 +27,7 @@ from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
+from daemon.node.stalls import stalls_of
 from daemon.node.usage.core import Key
 from plugins.python_command import find_program
 
@@ -34,6 +35,8 @@ log = logging.getLogger("encamp.ingress")
 #: between two reports to the leader: with routes, without any, and while Caddy reloads.
 _REPORT_S, _IDLE_S, _RELOADING_S = 3.0, 60.0, 0.1
 _CALL_S, _RETRY_S = 5.0, 0.5
+#: how long the search for hanging requests may delay a new table.
+_MEASURE_S = 0.3
 
 
 class NodeIngress:
@@ -109,6 +112,8 @@ class NodeIngress:
                 await self._update()
                 if self._table.is_needed and monotonic() >= due_s:
                     self._count(await self._process.stats())
+                    error_rates = await self._error_rates()
+                    self._report = replace(self._report, error_rates=error_rates)
                     due_s = monotonic() + _REPORT_S / 2
             except OSError as error:
                 problem = str(error) or "the ingress process does not respond"
@@ -167,10 +172,10 @@ class NodeIngress:
             self._report,
             rates=rates,
             failing=tuple(filter(failing.get, report.errors)),
-            error_rates=self._error_rates(report),
         )
+        self._add_to_windows(report)
 
-    def _error_rates(self, report: Report) -> dict[str, ErrorRate]:
+    def _add_to_windows(self, report: Report) -> None:
         """A route without instances is known to fail, and new instances begin with a clean record."""
         before, self._windows = self._windows, {}
         now_s = monotonic()
@@ -188,6 +193,16 @@ class NodeIngress:
             elif not forwarded and frontend.pool not in asked:
                 instances = former  # so that a rolling update without traffic counts as a replacement
             self._windows[id_] = window, instances
+
+    async def _error_rates(self) -> dict[str, ErrorRate]:
+        now_s, table = monotonic(), self._table
+        for frontend in table.config.frontends:
+            window, _ = self._windows[frontend.route.id]
+            # HTTP/2 has many requests on one connection
+            if frontend.transport.is_http2 or not window.may_hang(now_s):
+                window.stalls = None
+            elif monotonic() < now_s + _MEASURE_S:
+                window.stalls = await stalls_of(table.pools.get(frontend.pool, ()))
         rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
         return {id_: rate for id_, rate in rates.items() if rate.requests}
 

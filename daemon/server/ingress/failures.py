@@ -22,7 +22,7 @@ _CAUSE_S = 30
 
 
 def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
-    """Of the route's recent requests on all ingress nodes."""
+    """The share of errors among the route's recent requests on all ingress nodes."""
     rates = _rates(route_id, reports)
     return sum(rate.errors for rate in rates) / max(1, sum(rate.requests for rate in rates))
 
@@ -65,7 +65,7 @@ def current_failure(
 
 def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
     if any(rate.hangs for rate in _rates(route_id, reports)):
-        return "requests keep arriving, and none of them ends"
+        return "they are waiting, and none of them gets a response"
     for report in reports:
         age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
         if age_s.isdecimal() and float(age_s) < _CAUSE_S and "no upstreams" not in error:

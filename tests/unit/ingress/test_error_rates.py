@@ -2,7 +2,7 @@
 
 import pytest
 
-from daemon.ingress.error_rates import ErrorWindow
+from daemon.ingress.error_rates import ErrorWindow, Stalls
 from daemon.model.ingress import Requests
 
 
@@ -58,3 +58,21 @@ def test_new_instances_that_hang_are_measured_by_the_old_ones():
     for second in range(12, 45, 3):
         window.note_arrivals(second, None, has_arrivals=True)
     assert window.rate(45).is_failing
+
+
+@pytest.mark.parametrize(
+    ("arrivals", "stalls", "is_failing"),
+    [
+        pytest.param([3, 6, 9], Stalls(0, 0), False, id="three downloads"),
+        pytest.param([3], Stalls(6, 5), True, id="six clients hang at once"),
+        pytest.param([3], Stalls(6, 0), False, id="six idle WebSockets"),
+        pytest.param([3], Stalls(1, 1), False, id="one long poll"),
+    ],
+)
+def test_the_connections_decide_whether_long_requests_hang(arrivals, stalls, is_failing):
+    window = ErrorWindow()
+    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True)
+    for second in arrivals:
+        window.note_arrivals(second, None, has_arrivals=True)
+    window.stalls = stalls
+    assert window.rate(60).is_failing == is_failing
