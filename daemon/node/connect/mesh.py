@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from daemon.aio.futures import first
@@ -36,7 +37,7 @@ from daemon.api.templates import SourceKind
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.intention import identity, parts
 from daemon.model.node import MESH_FAILING, MESH_PROBLEM, Node
-from daemon.node.connect.failures import FailingUpstreams
+from daemon.node.connect.failures import FailingUpstreams, Streak
 from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
 from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
@@ -48,6 +49,7 @@ from daemon.node.templates.watcher import Key, Reader, Watcher
 from daemon.proxy.table import Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 from plugins.loops import note_failure, note_success
+from plugins.private import replace_private_file
 
 log = logging.getLogger("encamp.connect")
 
@@ -71,6 +73,16 @@ def proxy_process(directory: Path) -> DetachedProcess[Table, Report]:
     return DetachedProcess(directory, "daemon.proxy", "the proxy", Table, Report)
 
 
+def _stored_streaks(path: Path) -> dict[str, Streak]:
+    """The file is not synced, because further failures rebuild it."""
+    try:
+        return msgspec.json.decode(
+            path.read_bytes(), type=dict[str, Streak]
+        )  # path: in the agent's private state
+    except (OSError, ValueError, msgspec.DecodeError):
+        return {}
+
+
 class Mesh:
     """Owned by the node agent."""
 
@@ -86,7 +98,8 @@ class Mesh:
         self._on_problem = on_problem
         #: attributes of the node.
         self._problems: dict[str, str] = {}
-        self._upstreams = FailingUpstreams()
+        self._streaks_file = directory / "failures"
+        self._upstreams = FailingUpstreams(_stored_streaks(self._streaks_file))
         self._node = node
         self._server = server
         self._watcher = watcher
@@ -205,11 +218,14 @@ class Mesh:
         if problems != self._problems:
             self._problems = problems
             self._on_problem()
+            with suppress(OSError):
+                streaks = msgspec.json.encode(self._upstreams.streaks)
+                await asyncio.to_thread(replace_private_file, self._streaks_file, streaks)
 
     async def _failing_upstreams(self) -> list[str]:
         """Raises: OSError."""
         report = await asyncio.wait_for(self._proxy.stats(), _PING_S) if self._table.members else Report()
-        return self._upstreams.update(report.traffic, self._table, time.monotonic())
+        return self._upstreams.update(report.traffic, self._table, time.time())
 
     async def _follow_instances(self) -> None:
         seen = self._members_changed.value, self._reader.changed.value
