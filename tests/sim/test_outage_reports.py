@@ -523,6 +523,21 @@ async def test_a_lost_node_is_listed_until_it_returns_or_is_dismissed(user, is_c
 
 
 @thorough
+@pytest.mark.parametrize("is_shutdown", [True, False])
+@story(DATABASE)
+async def test_only_a_shutdown_does_not_wait_for_a_database_that_cannot_move(user, is_shutdown):
+    node = next(node for node in user.cluster.nodes if node.machine is user.tasks[0].machine)
+    request = api.NodeDrainRequest(
+        node_id=node.identity.node_id,
+        drain_spec=api.DrainSpec(deadline_ns=120 * SECOND),
+        meta=drain_meta(took_work=True, machine="stopping") if is_shutdown else {},
+    )
+    await user.call(api.NODE_DRAIN, request)
+    await asyncio.sleep(40)
+    assert len(user.tasks) == (0 if is_shutdown else 1)
+
+
+@thorough
 @pytest.mark.parametrize("machine", ["stopping", "", "running"])
 @story(SINGLE)
 async def test_a_node_that_has_left_is_missed_unless_an_operator_has_stopped_its_unit(user, machine):

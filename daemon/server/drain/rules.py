@@ -9,6 +9,7 @@ marked allocation, with the stop and the placement in one plan.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
+- Before a shutdown, a single instance that cannot leave its volume stops together with the system work.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -28,7 +29,7 @@ from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import Node
+from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
 from daemon.state.commands import NodeDrain
 from daemon.state.state import State
@@ -163,8 +164,9 @@ def _wait(
     assert node.drain_strategy is not None
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
     has_volumes = node.drain_strategy.move_volumes and state.volumes.to_drain(node.id)
+    immovable = _immovable_at_shutdown(state, node)
     if (
-        len(system) == len(live)
+        len(system) + len(immovable) == len(live)
         and not has_volumes
         and not any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id))
     ):
@@ -176,6 +178,8 @@ def _wait(
         if not needed:
             for alloc in leaving:
                 _mark_once(alloc, MOVE, result)
+            for alloc in immovable:
+                result.forced[alloc.namespace, alloc.job_id] = None
             result.done[node.id] = node.drain_strategy.started_at_ns
             return
     deadline = node.drain_strategy.force_deadline_ns
@@ -188,6 +192,29 @@ def _wait(
             result.concerned.add(key)
             if not alloc.terminal:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+
+
+def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
+    """Single instances whose volume exists only here. To wait for room for them would only delay the shutdown."""
+    if node.last_drain is None or LEAVE_MARK not in node.last_drain.meta:
+        return []
+    volumes = state.volumes.all()
+    elsewhere = {(each.namespace, each.name) for each in volumes if each.node_id != node.id}
+    found = {}
+    for volume in volumes:
+        if volume.step or (volume.namespace, volume.name) in elsewhere:
+            continue
+        for alloc, _ in state.volumes.uses(volume):
+            job = state.job(alloc.namespace, alloc.job_id)
+            group = job.group(alloc.task_group) if job is not None and job.type == JobType.SERVICE else None
+            if (
+                group is not None
+                and group.count == 1
+                and alloc.desired_transition.migrate
+                and not alloc.terminal
+            ):
+                found[alloc.id] = alloc
+    return list(found.values())
 
 
 def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
@@ -23,6 +24,9 @@ from daemon.state.state import State
 #: until a failed backup, or a failed move of a drain, is tried again.
 BACKUP_RETRY_NS = 3600 * NS_PER_S
 MOVE_RETRY_NS = 300 * NS_PER_S
+#: until a backup with `stop_tasks` is tried again that has failed with this error of `obstacle`.
+_INTERRUPTED_RETRY_NS = 900 * NS_PER_S
+_NODE_LOST = re.compile("node .* is unreachable")
 #: how long a scheduled backup waits for the disruption budget.
 BACKUP_WAIT_NS = 3600 * NS_PER_S
 _RETURNING = (Availability.STARTING, Availability.SETTLING)
@@ -35,12 +39,17 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
         return 0
     if volume.backup_tried_ns > wall_ns + BACKUP_RETRY_NS:
         return wall_ns  # a clock was wrong
-    due_ns = next_launch_ns(
-        PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone), volume.backup_tried_ns
-    )
-    # a backup that stops tasks is not repeated outside of its schedule
-    if last is not None and last.kind == BACKUP and last.error and not policy.stop_tasks:
+    schedule = PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone)
+    due_ns = next_launch_ns(schedule, volume.backup_tried_ns)
+    if last is None or last.kind != BACKUP or not last.error:
+        return due_ns
+    if not policy.stop_tasks:
         return min(due_ns, volume.backup_tried_ns + BACKUP_RETRY_NS)
+    # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
+    retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
+    is_near = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
+    if last.is_scheduled and _NODE_LOST.fullmatch(last.error) and is_near:
+        return min(due_ns, retry_ns)
     return due_ns
 
 
