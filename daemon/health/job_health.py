@@ -179,7 +179,9 @@ def _phase(state: State, job: Job) -> JobPhase:
 def _crashes(state: State, job: Job, deadlines: Deadlines) -> str:
     """A clause about a task that waits for a restart after a failure, or has just had one."""
     for alloc in filter(None, map(state.alloc, state.restarting(job.key, deadlines.now_ns))):
-        for name, task in () if alloc.terminal else alloc.task_states.items():
+        if alloc.terminal:
+            continue
+        for name, task in alloc.task_states.items():
             if (
                 task.restarts
                 and not task.was_asked_to_restart
@@ -299,7 +301,9 @@ def _of_parent(state: State, job: Job, deadlines: Deadlines) -> Assessment:
 def stuck_launch(state: State, parent: Job, deadlines: Deadlines) -> Job | None:
     """A launch that fits on no node, or whose tasks do not run. Waiting for `max_running` is intended."""
     row = state.launches(*parent.key)
-    for run in reversed(row.runs) if row is not None else ():
+    if row is None:
+        return None
+    for run in reversed(row.runs):
         launch = None if run.outcome else state.job(parent.namespace, run.job_id)
         if launch is not None and assess(state, launch, deadlines).health in (
             JobHealth.BLOCKED,

@@ -49,7 +49,7 @@ class Redactor:
         )
 
     def describe(self, error: BaseException) -> str:
-        """Its first cause, which each library wraps in a longer message."""
+        """The first cause of the failure, which each library wraps in a longer message."""
         while error.__context__ is not None:
             error = error.__context__
         return self.clean(str(error)) or type(error).__name__

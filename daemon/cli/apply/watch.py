@@ -170,7 +170,7 @@ class Watch:
         self._warning = text
 
     def _report(self, error: str) -> None:
-        """Log a new error, and keep the present one in the record, where the servers find it. "": there is none."""
+        """Log a new error, and keep the present one in the record, where the servers find it. "" clears it."""
         if error and error != self._error:
             self.console.error(error)
         self._error = error

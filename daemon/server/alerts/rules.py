@@ -166,7 +166,7 @@ class Tracker:
         return 0 if is_new and may_repeat else None
 
     def _wait_again_ns(self, spec: Notifier, alert: Alert, old: Reported) -> int | None:
-        """The same for a condition that the notifier has reported, and that still holds."""
+        """How long to wait before a reported condition that still holds is sent again; None if it is not."""
         span = self.spans[alert.id]
         critical_ns = span.critical_first_ns
         if old.is_rejected:

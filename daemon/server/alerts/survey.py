@@ -136,8 +136,9 @@ class Survey:
         ahead_ns = said.wall_ns - min(max(said.wall_ns, asked_ns), clock.wall_ns())
         examined = Examined(name, agent.is_server, said, ahead_ns / NS_PER_S)
         self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
-        for accessor, used_ns in said.token_use.items() if agent.is_server else ():
-            self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
+        if agent.is_server:
+            for accessor, used_ns in said.token_use.items():
+                self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
 
     def _forget_silence(self, agent: _Agent) -> None:
         self._misses.pop(agent, None)

@@ -77,7 +77,7 @@ class Acl:
         if "policies" in changes.tables:
             self._compiled.clear()
             self._attached = None
-        for accessor in changes.keys_of(TOKENS.table) if self.token_use else ():
+        for accessor in changes.keys_of(TOKENS.table):
             if accessor not in self._context.state.acl.tokens:
                 self.token_use.pop(accessor, None)
         if changes.reset:

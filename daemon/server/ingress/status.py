@@ -201,8 +201,8 @@ class Status:
         approved = [node for node in self.nodes if node.approved]
         if backends and not self._routes.is_new and not approved:
             yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
-        for node in approved if backends else ():
-            if node.problem and not node.problem.startswith("it is "):
+        for node in approved:
+            if backends and node.problem and not node.problem.startswith("it is "):
                 yield Alert(
                     id=f"node/{node.name}/ingress",
                     summary=f"ingress node {node.name}: {node.problem}",
