@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import is_doubtful
@@ -15,12 +16,15 @@ from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 #: a job with more instances is judged by its counters where they suffice.
-_LARGE = 100
+_LARGE = 20
 #: a job that needs a look at each of so many allocations is judged at most once in this time for each of them.
 _HUGE, _PAUSE_NS = 1000, 200_000
 
 
-class _Entry(NamedTuple):
+@dataclass(slots=True)
+class Entry:
+    """A caller may keep it until it expires, which a change makes it do at once."""
+
     assessment: Assessment
     expires_ns: float
 
@@ -31,12 +35,18 @@ class HealthIndex:
     def __init__(self, state: State, now_ns: Callable[[], int]) -> None:
         self._state = state
         self._now_ns = now_ns
+        self._known: dict[JobKey, Entry] = {}
         self._reset()
 
+    def _expire(self, key: JobKey) -> None:
+        if (entry := self._known.pop(key, None)) is not None:
+            entry.expires_ns = 0
+
     def _reset(self) -> None:
-        self._known: dict[JobKey, _Entry] = {}
+        for key in list(self._known):
+            self._expire(key)
         #: the entries of huge jobs, which outlast changes.
-        self._held: dict[JobKey, _Entry] = {}
+        self._held: dict[JobKey, Entry] = {}
         self._unheard = self._state.unheard_nodes
         self._changed_nodes: set[str] = set()
         #: the jobs on each doubtful node; None: nobody has asked yet.
@@ -56,14 +66,19 @@ class HealthIndex:
         for before, after in changes.jobs:
             if (job := after or before) is not None:
                 self._held.pop(job.key, None)
-                self._known.pop(job.key, None)
-                self._known.pop((job.namespace, job.parent_id), None)
+                self._expire(job.key)
+                self._expire((job.namespace, job.parent_id))
+        if self._doubtful:
+            # a job may arrive on a node that was doubtful before
+            for _, alloc in changes.allocs:
+                if alloc is not None and alloc.node_id in self._doubtful:
+                    self._doubtful[alloc.node_id].add((alloc.namespace, alloc.job_id))
         if self._known:
             for key in _jobs_of(changes):
-                self._known.pop(key, None)
+                self._expire(key)
 
     def refresh(self) -> int:
-        """Take in what has become known about nodes. Returns the time, for `at`."""
+        """Take in what has become known about nodes. Returns the time, with which entries are compared."""
         state = self._state
         if self._unheard is not state.unheard_nodes:
             self._changed_nodes |= self._unheard ^ state.unheard_nodes
@@ -75,7 +90,7 @@ class HealthIndex:
             node_id = self._changed_nodes.pop()
             jobs = {(alloc.namespace, alloc.job_id) for alloc in state.allocs_by_node(node_id)}
             for key in jobs:
-                self._known.pop(key, None)
+                self._expire(key)
             self._doubtful.pop(node_id, None)
             if (node := state.node(node_id)) is not None and is_doubtful(state, node):
                 self._doubtful[node_id] = jobs
@@ -83,31 +98,29 @@ class HealthIndex:
 
     def of(self, job: Job) -> Assessment:
         """`job`: a latest version."""
-        return self.at(self.refresh(), job.key, job)
+        return self.entry(job).assessment
 
-    def at(self, now_ns: int, key: JobKey, job: Job) -> Assessment:
-        """Like `of`, for many jobs after one `refresh`."""
-        entry = self._known.get(key)
-        if entry is not None and now_ns < entry.expires_ns:
-            return entry.assessment
-        entry = self._held.get(key)
-        if entry is not None and now_ns < entry.expires_ns:
-            return entry.assessment
+    def entry(self, job: Job) -> Entry:
+        now_ns, key = self.refresh(), job.key
+        for cache in (self._known, self._held):
+            entry = cache.get(key)
+            if entry is not None and now_ns < entry.expires_ns:
+                return entry
         is_large = sum(group.count for group in job.task_groups) > _LARGE
         trusts_counters = is_large and not any(key in jobs for jobs in (self._doubtful or {}).values())
         deadlines = Deadlines(now_ns)
         assessment = assess(self._state, job, deadlines, trusts_counters=trusts_counters)
         # a caller that works in turns may hold a version that has been replaced
-        if self._state.job(*key) is job:
-            self._known[key] = _Entry(assessment, deadlines.next_ns)
-            if assessment.wanted > _HUGE:
-                self._held[key] = _Entry(assessment, now_ns + assessment.wanted * _PAUSE_NS)
-        return assessment
+        if self._state.job(*key) is not job:
+            return Entry(assessment, 0)
+        if assessment.wanted > _HUGE:
+            self._held[key] = Entry(assessment, now_ns + assessment.wanted * _PAUSE_NS)
+        entry = self._known[key] = Entry(assessment, deadlines.next_ns)
+        return entry
 
     def jobs(self) -> dict[JobKey, Assessment]:
         """All jobs but launches."""
-        now_ns = self.refresh()
-        return {key: self.at(now_ns, key, job) for key, job, _ in self._state.jobs_from()}
+        return {key: self.of(job) for key, job, _ in self._state.jobs_from()}
 
 
 def _visibility(node: Node) -> tuple[object, ...]:

@@ -12,8 +12,10 @@ from weakref import WeakKeyDictionary
 from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
+from daemon.aio.time_slice import TimeSlice
 from daemon.api.access import Role
 from daemon.health.index import HealthIndex
+from daemon.health.job_health import Assessment
 from daemon.model.deployment import Deployment
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
@@ -26,6 +28,7 @@ from daemon.server.clock import Clock
 from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
+from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 #: the bits of a UUID that contain its variant and version, and their values in version 4.
@@ -131,6 +134,14 @@ class ServerContext:
         #: blocking queries.
         self.waiters = Waiters()
         self.health = HealthIndex(state, clock.now_ns)
+
+    async def health_of_jobs(self) -> dict[JobKey, Assessment]:
+        """All jobs but launches. The first call may have to read every allocation, so it fills the cache in turns."""
+        time_slice = TimeSlice(self.clock.mono_s)
+        for _, job, _ in list(self.state.jobs_from()):
+            self.health.of(job)
+            await time_slice.yield_if_used()
+        return self.health.jobs()
 
     async def propose(self, command: Command) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from operator import gt, lt
 from typing import Any, TypeVar
 
@@ -43,15 +43,29 @@ async def blocking(context: ServerContext, query: Query, read: Callable[[], A], 
 
     After a timeout it is the same answer with the same index. `topics`: everything that can raise the answer's index.
     """
-    answer = _lifted(read(), context.state.restored_index)
+
+    async def read_at_once() -> A:
+        return read()
+
+    return await blocking_in_turns(context, query, read_at_once, *topics)
+
+
+async def blocking_in_turns(
+    context: ServerContext, query: Query, read: Callable[[], Awaitable[A]], *topics: Topic
+) -> A:
+    """Like `blocking`, for a `read` that lets other tasks run. It must take its rows and its index first."""
+    read_at = context.state.index
+    answer = _lifted(await read(), context.state.restored_index)
     if query.min_query_index <= 0:
         return answer
     loop_time = context.clock.mono_s
     wait_s = min(WAIT_MAX_S, query.max_query_time_ns / 1e9 if query.max_query_time_ns > 0 else WAIT_MAX_S)
     until = loop_time() + wait_s
     while answer.index <= query.min_query_index and (left := until - loop_time()) > 0:
-        await context.waiters.wait(topics, left)
-        answer = _lifted(read(), context.state.restored_index)
+        if context.state.index == read_at:
+            await context.waiters.wait(topics, left)
+        read_at = context.state.index
+        answer = _lifted(await read(), context.state.restored_index)
     return answer
 
 

@@ -81,7 +81,8 @@ async def _of_alerts(server: Server) -> list[Figure]:
 async def _of_jobs(server: Server, limit: int) -> list[Figure]:
     from daemon.agent.metrics.jobs import by_importance, of_job
 
-    state, health = server.context.state, server.context.health.jobs() if limit > 0 else {}
+    state = server.context.state
+    health = await server.context.health_of_jobs() if limit > 0 else {}
     # the launches of a purged parent have a health of their own
     health = {key: each for key, each in health.items() if (job := state.job(*key)) and not job.parent_id}
     found = [figure("encamp_jobs_without_metrics", max(0, len(health) - limit))] if health else []

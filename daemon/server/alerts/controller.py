@@ -6,7 +6,6 @@ Without a notifier it is idle, and the alerts are derived when somebody lists th
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -34,8 +33,6 @@ from gossip import Status
 from plugins.loops import keep_running
 
 INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
-#: how long jobs are assessed before other tasks of the event loop run.
-_TURN_S = 0.01
 
 
 class AlertController(Controller):
@@ -88,7 +85,11 @@ class AlertController(Controller):
     async def current(self) -> list[Alert]:
         """The conditions that hold now."""
         await self._survey.refresh()
-        found = {each.id: each for each in self._derive(await self._assess_jobs()) if each.status == "firing"}
+        found = {
+            each.id: each
+            for each in self._derive(await self._context.health_of_jobs())
+            if each.status == "firing"
+        }
         spans, day_ns = self._tracker.spans, self._context.clock.wall_ns()
         silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
         return [
@@ -109,7 +110,7 @@ class AlertController(Controller):
         await self._show_alive()
         await self._survey.refresh()
         began_s = clock.mono_s()
-        healths = await self._assess_jobs()
+        healths = await self._context.health_of_jobs()
 
         def is_undecided(alert: Alert) -> bool:
             if self._is_incomplete:
@@ -197,19 +198,6 @@ class AlertController(Controller):
                     self.log.exception("internal error in a rule for alerts")
                 self._is_incomplete = True
                 yield cluster_conditions.of_broken_rule(error)
-
-    async def _assess_jobs(self) -> conditions.Healths:
-        """A new leader may have to look at every allocation, so this fills the cache in turns."""
-        health, mono_s = self._context.health, self._context.clock.mono_s
-        now_ns = health.refresh()
-        turn_ends_s = mono_s() + _TURN_S
-        for key, job, _ in list(self._context.state.jobs_from()):
-            health.at(now_ns, key, job)
-            if mono_s() > turn_ends_s:
-                await asyncio.sleep(0)
-                now_ns = health.refresh()
-                turn_ends_s = mono_s() + _TURN_S
-        return health.jobs()
 
     async def _show_alive(self) -> None:
         state, now_ns = self._context.state, self._context.clock.now_ns()

@@ -7,14 +7,17 @@ the entries is most of the cost of a page, and clients read lists again and agai
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import islice
 from typing import Any
 
 import msgspec
 from msgspec.structs import asdict, replace
 
+from daemon.aio.time_slice import TimeSlice
 from daemon.api import catalog as api
+from daemon.health.index import Entry
 from daemon.health.job_health import Assessment, failures_of, revert_notice
 from daemon.model.base import encode
 from daemon.model.enums import JobStatus
@@ -25,7 +28,15 @@ from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.launches.periodic import next_ns
-from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, find_pool, namespace_of
+from daemon.server.queries import (
+    PAGE_MAX,
+    blocking,
+    blocking_in_turns,
+    check_namespace,
+    find_job,
+    find_pool,
+    namespace_of,
+)
 from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
@@ -35,6 +46,8 @@ SHOWN_MAX = 20_000
 #: a list also has the counts and the health of each job.
 _TOPICS = ("jobs", "allocs", "evals", "deployments")
 
+_Row = tuple[JobKey, Job, JobSummary]
+
 
 class JobListEndpoints:
     """Handlers of Job.List and Job.GetJob."""
@@ -42,7 +55,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, Assessment, msgspec.Raw]] = {}
+        self._shown: dict[JobKey, tuple[Job, JobSummary, Entry, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -64,27 +77,25 @@ class JobListEndpoints:
     async def _page(self, request: api.JobListRequest, call: Call, pool: str = "") -> api.JobListResponse:
         state = self._context.state
 
-        def read() -> api.JobListResponse:
+        async def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
-            taken: list[msgspec.Raw] = []
-            token = ""
-            now_ns = self._context.health.refresh()
-            for key, job, summary in self._found(request, call):
-                if pool and job.node_pool != pool:
-                    continue
-                if len(taken) == size:
-                    token = _JOINT.join(key)
-                    break
-                if request.whole:
-                    taken.append(self._whole(job, summary, call))
-                else:
-                    taken.append(self._stub(key, job, summary, now_ns))
-            found: dict[str, Any] = {"whole" if request.whole else "jobs": tuple(taken)}
-            return api.JobListResponse(index=max(map(state.table_index, _TOPICS)), next_token=token, **found)
+            matching = self._found(request, call)
+            if pool:
+                matching = (row for row in matching if row[1].node_pool == pool)
+            rows = list(islice(matching, size))
+            following = next(matching, None)
+            token = _JOINT.join(following[0]) if following else ""
+            index = max(map(state.table_index, _TOPICS))
+            found: dict[str, Any]
+            if request.whole:
+                found = {"whole": await self._whole_jobs(rows, call)}
+            else:
+                found = {"jobs": await self._stubs(rows)}
+            return api.JobListResponse(index=index, next_token=token, **found)
 
-        return await blocking(self._context, request, read, *_TOPICS)
+        return await blocking_in_turns(self._context, request, read, *_TOPICS)
 
-    def _found(self, request: api.JobListRequest, call: Call) -> Iterator[tuple[JobKey, Job, JobSummary]]:
+    def _found(self, request: api.JobListRequest, call: Call) -> Iterator[_Row]:
         """The jobs asked for, in order, from the page's token on."""
         state, parent = self._context.state, request.parent
         prefix = f"{parent}/" if parent and not request.prefix else request.prefix
@@ -99,21 +110,41 @@ class JobListEndpoints:
                 if not parent or parent == job.parent_id:
                     yield found
 
-    def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
-        """The kept stub, if nothing that it was made from has changed since."""
+    async def _stubs(self, rows: Sequence[_Row]) -> tuple[msgspec.Raw, ...]:
+        """A kept stub is used if nothing that it was made from has changed since."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
             self._shown.clear()
-        known, health = self._shown.get(key), self._context.health.at(now_ns, key, job)
-        if known is not None and known[0] is job and known[1] is summary and known[2] is health:
-            return known[3]
-        stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
+        now_ns = self._context.health.refresh()
+        time_slice = TimeSlice(self._context.clock.mono_s)
+        stubs = []
+        for key, job, summary in rows:
+            if (known := self._shown.get(key)) is not None:
+                known_job, known_summary, health, stub = known
+                if known_job is job and known_summary is summary and now_ns < health.expires_ns:
+                    stubs.append(stub)
+                    continue
+            stubs.append(self._encode_stub(key, job, summary))
+            await time_slice.yield_if_used()
+        return tuple(stubs)
+
+    def _encode_stub(self, key: JobKey, job: Job, summary: JobSummary) -> msgspec.Raw:
+        health = self._context.health.entry(job)
+        stub = msgspec.Raw(encode(self._new_stub(job, summary, health.assessment)))
         # that of a parent also has the counts of its children
         if not is_parent(job):
             if len(self._shown) >= min(SHOWN_MAX, 2 * self._context.state.job_count):
                 self._shown.clear()
             self._shown[key] = job, summary, health, stub
         return stub
+
+    async def _whole_jobs(self, rows: Sequence[_Row], call: Call) -> tuple[msgspec.Raw, ...]:
+        time_slice = TimeSlice(self._context.clock.mono_s)
+        jobs = []
+        for _, job, summary in rows:
+            jobs.append(self._whole(job, summary, call))
+            await time_slice.yield_if_used()
+        return tuple(jobs)
 
     def _whole(self, job: Job, summary: JobSummary, call: Call) -> msgspec.Raw:
         shown = (

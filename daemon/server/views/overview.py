@@ -30,6 +30,8 @@ FRESH_NS = 10 * NS_PER_S
 _HEALTH = TABLES["jobs"].columns.index("status")
 _STATUSES = ("running", "pending", "failed", "lost", "unknown", "complete", "queued")
 _NUMBERS = attrgetter("running", "starting", *_STATUSES[2:])
+#: the health of a job may need a look at each of its allocations.
+_JOBS_AT_ONCE = 10
 
 
 class Counts:
@@ -53,7 +55,9 @@ class Counts:
         else:
             # the health of a job follows from several tables, and from the time
             version = state.index, now_ns // FRESH_NS
-            healths = yield from self._counted("jobs", "list-jobs", state.jobs, _by(health), version)
+            healths = yield from self._counted(
+                "jobs", "list-jobs", state.jobs, _by(health), version, _JOBS_AT_ONCE
+            )
         by_status = _by(attrgetter("status"))
         return Overview(
             jobs=healths,
@@ -70,14 +74,15 @@ class Counts:
         objects: Callable[[], Iterable[T]],
         count: Callable[[list[T]], Mapping[str, int]],
         version: object = None,
+        at_once: int = AT_ONCE,
     ) -> Generator[None, None, dict[str, int]]:
         index = version or self._state.table_index(table)
         known = self._known.get(table)
         if known is None or known[0] != index:
             found: Counter[str] = Counter()
             everything, may_read = list(objects()), cache(partial(self._rights.has, capability))
-            for at in range(0, len(everything), AT_ONCE):
-                part = everything[at : at + AT_ONCE]
+            for at in range(0, len(everything), at_once):
+                part = everything[at : at + at_once]
                 found.update(count([each for each in part if may_read(getattr(each, "namespace", ""))]))
                 yield
             known = self._known[table] = (

@@ -8,6 +8,7 @@ import statistics
 import tempfile
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -87,9 +88,16 @@ async def job_page(jobs: int) -> Figure:
         await register_jobs(running.client, [make_job(n) for n in range(jobs)])
         await placed(running.client, jobs * COUNT, 300)
         await running.quiet()
-        taken = await median_ms(lambda: running.client.call(api.JOB_LIST, api.JobListRequest(per_page=jobs)))
+        read = partial(running.client.call, api.JOB_LIST, api.JobListRequest(per_page=jobs))
+        first = await median_ms(read, repeats=1)
+        taken = await median_ms(read)
     return Figure(
-        "jobs with health", taken, "ms", "less", f"a page of {jobs:,} jobs, from request to decoded response"
+        "jobs with health",
+        taken,
+        "ms",
+        "less",
+        f"a page of {jobs:,} jobs, from request to decoded response",
+        phases={"the first time": first},
     )
 
 

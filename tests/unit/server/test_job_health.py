@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 
 import pytest
@@ -11,6 +12,7 @@ from daemon.agent.metrics.gather import of_server
 from daemon.api import catalog as api
 from daemon.api.access import MANAGER
 from daemon.api.views import ViewSpec
+from daemon.health.job_health import assess
 from daemon.model.base import NS_PER_S
 from daemon.model.connect import Connect, SidecarProxy, SidecarService, Upstream
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
@@ -343,3 +345,23 @@ async def test_a_list_of_a_misspelt_namespace_is_an_error(kit, method):
     with pytest.raises(NotFound, match="there is no namespace 'prdo'; there are: default"):
         await kit.call(method, method.request(namespace="prdo"))
     await kit.call(method, method.request(namespace="*"))
+
+
+@pytest.mark.parametrize("reader", ["list", "whole list", "metrics"])
+async def test_assessing_many_jobs_does_not_block_the_server(kit, monkeypatch, reader):
+    for number in range(5):
+        await kit.run_and_settle(make_job(f"job-{number}"))
+    turns = []
+
+    def slow_assess(*arguments, **options):
+        turns.append("job")
+        asyncio.get_running_loop().call_soon(turns.append, "other work")
+        return assess(*arguments, **options)
+
+    monkeypatch.setattr("daemon.health.index.assess", slow_assess)
+    monkeypatch.setattr("daemon.aio.time_slice._SLICE_S", -1)
+    if reader == "metrics":
+        await of_server(kit.server, jobs_max=10)
+    else:
+        await kit.call(api.JOB_LIST, api.JobListRequest(whole=reader == "whole list"))
+    assert turns == ["job", "other work"] * 5
