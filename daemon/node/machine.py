@@ -45,8 +45,8 @@ class Machine:
             config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS),
             config.state_path,
         )
-        self.volumes = VolumePlugins(config)
         self.volume_probe = DiskProbe(config.state_path / "mounts.json")
+        self.volumes = VolumePlugins(config, self.volume_probe)
         self.networks = AllNetworks(config)
         self.clock = NodeClock()
         self.prober = Prober()

@@ -66,6 +66,15 @@ class DiskProbe:
                     f"have moved the data, delete {self._memory} and restart the agent"
                 )
 
+    def check_parent_mounted(self, directory: Path) -> None:
+        """Keep a new volume off a bare mount point, by the other volumes in its directory. Raises: OSError."""
+        seen = self._load() if self._stored is None else self._seen.copy()
+        self.check_mounted(
+            path
+            for path, each in seen.items()
+            if Path(path).parent == directory and directory.is_relative_to(each.mount_point)
+        )
+
     def _measure(self, paths: Mapping[str, bool], result: Future[tuple[Disk, ...]]) -> None:
         disks: dict[object, Disk] = {}
         if self._stored is None:

@@ -24,6 +24,7 @@ from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.volume import MKDIR, PENDING, DynamicVolume, plugin_attribute
 from daemon.node.config import NodeConfig
 from daemon.node.disk.prepare import remove_tree
+from daemon.node.disk.probe import DiskProbe
 from plugins import mounts
 from plugins.folder import Folder
 from plugins.python_command import find_program
@@ -51,7 +52,8 @@ class _Said(msgspec.Struct):
 class VolumePlugins:
     """Owned by the node's machine."""
 
-    def __init__(self, config: NodeConfig) -> None:
+    def __init__(self, config: NodeConfig, probe: DiskProbe) -> None:
+        self._probe = probe
         self._volumes_dir = Path(config.client.host_volumes_dir or config.data_dir / "host_volumes")
         self._plugin_dir = Path(
             config.client.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
@@ -160,6 +162,7 @@ class VolumePlugins:
             if not path.is_dir():
                 raise VolumeProblem(f"its directory {path} is gone; is the disk mounted?")
             return str(path)
+        self._probe.check_parent_mounted(path.parent)
         given = volume.parameters
         with Folder.at(path.parent) as parent, parent.make(path.name, 0o700) as folder:
             try:

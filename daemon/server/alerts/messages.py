@@ -39,6 +39,8 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             explained.add(job.key)
             answer = why(state, job, now_ns, quotes=False)
             lines = (answer.headline, *(line for group in answer.groups for line in group.lines))
+            if answer.headline.removesuffix(".") in alert.summary:
+                lines = lines[1:]
             if len(explained) > _EXPLAINED:
                 lines = lines[:_FEW_LINES]
             if alert.kind == "job" and answer.failures:

@@ -179,6 +179,10 @@ def test_the_service_is_removed_and_its_data_stay(tmp_path: Path) -> None:
         machine.run("systemctl", "enable", "--now", "encamp.service", "encamp-leave.service")
         refused = machine.encamp("operator", "install-service", "-remove", check=False)
         assert "is active. Stop it first" in refused
+        # by this mark, the servers know that they need not miss the node
+        machine.run("systemctl", "stop", "encamp-leave.service")
+        node = json.loads(machine.encamp("node", "status", "-self", "-json"))
+        assert node["Node"]["LastDrain"]["Meta"]["by_hand"] == "true"
         machine.run("systemctl", "disable", "--now", "encamp-leave.service", "encamp.service")
         machine.encamp("operator", "install-service", "-remove")
         assert not list((machine.kept / "etc-systemd-system").glob("encamp*.service"))

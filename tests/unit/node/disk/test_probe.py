@@ -7,7 +7,10 @@ from contextlib import nullcontext
 
 import pytest
 
+from daemon.model.volume import DynamicVolume
+from daemon.node.config import NodeConfig
 from daemon.node.disk.probe import DiskProbe
+from daemon.node.volumes.plugins import VolumePlugins
 
 
 async def test_each_file_system_is_listed_once_and_so_is_each_missing_volume(tmp_path):
@@ -55,3 +58,19 @@ async def test_a_read_only_disk_is_a_problem_only_if_it_was_writable(tmp_path, m
         found = os.statvfs_result((*real[:8], flag, real[9]))
         monkeypatch.setattr(os, "statvfs", lambda path, found=found: found)
         assert [disk.problem for disk in await probe.measure({str(tmp_path): True})] == problems
+
+
+async def test_no_volume_is_created_on_a_bare_mount_point(tmp_path, monkeypatch):
+    disk = tmp_path.resolve() / "host_volumes"
+    mounts = {str(disk)}
+    monkeypatch.setattr(os.path, "ismount", mounts.__contains__)
+    probe = DiskProbe()
+    plugins = VolumePlugins(NodeConfig(name="n", data_dir=disk.parent), probe)
+    first, second = (DynamicVolume(id=name, name=name, node_id="n", plugin_id="mkdir") for name in "ab")
+    path, _ = await plugins.create(first)
+    await probe.measure({path: True})
+    mounts.clear()
+    os.rmdir(path)
+    with pytest.raises(OSError, match="is not mounted"):
+        await plugins.create(second)
+    assert not os.listdir(disk)
