@@ -78,6 +78,7 @@ class Ingress:
                 requests=requests,
                 unforwarded=unforwarded,
                 abandoned=self._log.take_abandoned(),
+                succeeded=self._log.take_succeeded(),
                 asked_pools=self._upstreams.asked_since(self._taken_s),
                 seconds=seconds,
                 crash=self._crash,

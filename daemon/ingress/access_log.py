@@ -42,6 +42,7 @@ class AccessLog:
         self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
+        self._succeeded: set[str] = set()
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
@@ -66,6 +67,8 @@ class AccessLog:
         counts, duration_us = self._counts[id_], line.duration // 1000
         counts[0] += 1
         counts[1] += line.status >= 500
+        if headers_ms and line.status < 400 and not error:
+            self._succeeded.add(id_)
         if not is_forwarded:
             self._unforwarded[id_] += 1
         elif error:
@@ -106,6 +109,12 @@ class AccessLog:
         """How many requests since the last call were given up by a waiting client, or by the responding instance."""
         found = dict(self._abandoned)
         self._abandoned.clear()
+        return found
+
+    def take_succeeded(self) -> tuple[str, ...]:
+        """The routes whose instances have given a status below 400 since the last call."""
+        found = tuple(self._succeeded)
+        self._succeeded.clear()
         return found
 
     def errors(self, now_s: float) -> dict[str, str]:

@@ -34,6 +34,7 @@ class _Sample(NamedTuple):
     requests: int
     errors: int
     abandoned: int
+    has_success: bool
 
 
 class ErrorWindow:
@@ -70,10 +71,12 @@ class ErrorWindow:
         self._samples.clear()
         self._arrivals = 0
 
-    def add(self, now_s: float, requests: int, errors: int, abandoned: int) -> None:
+    def add(
+        self, now_s: float, requests: int, errors: int, abandoned: int, *, has_success: bool = False
+    ) -> None:
         """`errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response."""
         if requests > 0:
-            self._samples.append(_Sample(now_s, requests, min(errors, requests), abandoned))
+            self._samples.append(_Sample(now_s, requests, min(errors, requests), abandoned, has_success))
         self._samples = deque(self._latest(now_s, _WINDOW_S))
 
     def rate(self, now_s: float) -> ErrorRate:
@@ -90,8 +93,13 @@ class ErrorWindow:
         errors = sum(map(failed, samples))
         times = [each.time_s for each in samples if failed(each)]
         is_high = errors >= max(_ERRORS_MIN, _SHARE_MIN * requests) and times[-1] - times[0] >= _BURST_S
-        continues = any(map(failed, self._latest(now_s, _BURST_S)))
-        return ErrorRate(requests=requests, errors=errors, is_failing=is_high and continues)
+        latest = self._latest(now_s, _BURST_S)
+        return ErrorRate(
+            requests=requests,
+            errors=errors,
+            is_failing=is_high and any(map(failed, latest)),
+            has_success=any(each.has_success for each in latest),
+        )
 
     def may_hang(self, now_s: float) -> bool:
         """Whether a request has been open for unusually long, and no other has ended since."""

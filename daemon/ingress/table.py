@@ -31,6 +31,8 @@ class Report(Wire, frozen=True, kw_only=True):
     unforwarded: dict[str, int] = {}
     #: those that a waiting client or the responding instance has given up.
     abandoned: dict[str, int] = {}
+    #: the routes that have had a successful request.
+    succeeded: tuple[str, ...] = ()
     #: the pools for which requests have arrived in that time.
     asked_pools: tuple[str, ...] = ()
     seconds: float = 0.0

@@ -140,6 +140,8 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     is_failing: bool = False
     #: requests arrive, and none ends.
     hangs: bool = False
+    #: one of the latest requests has had a status below 400. The 404 of a scanner proves nothing.
+    has_success: bool = False
 
 
 class RouteFailure(Wire, frozen=True, kw_only=True):

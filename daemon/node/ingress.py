@@ -180,6 +180,7 @@ class NodeIngress:
         before, self._windows = self._windows, {}
         now_s = monotonic()
         asked = set(report.asked_pools)
+        succeeded = set(report.succeeded)
         for frontend in self._table.config.frontends:
             id_ = frontend.route.id
             instances = set(self._table.pools.get(frontend.pool, ()))
@@ -187,7 +188,9 @@ class NodeIngress:
             new = report.requests.get(id_, Requests())
             forwarded = new.total - report.unforwarded.get(id_, 0)
             window.note_arrivals(now_s, new if forwarded else None, has_arrivals=frontend.pool in asked)
-            window.add(now_s, forwarded, new.errors, report.abandoned.get(id_, 0))
+            window.add(
+                now_s, forwarded, new.errors, report.abandoned.get(id_, 0), has_success=id_ in succeeded
+            )
             if instances.isdisjoint(former):
                 window.forget_failures()
             elif not forwarded and frontend.pool not in asked:
@@ -198,8 +201,9 @@ class NodeIngress:
         now_s, table = monotonic(), self._table
         for frontend in table.config.frontends:
             window, _ = self._windows[frontend.route.id]
-            # HTTP/2 has many requests on one connection
-            if frontend.transport.is_http2 or not window.may_hang(now_s):
+            # with HTTP/2 or TLS, the data on a connection need not be a request or its response
+            is_plain = not (frontend.transport.is_http2 or frontend.transport.authority)
+            if not is_plain or not window.may_hang(now_s):
                 window.stalls = None
             elif monotonic() < now_s + _MEASURE_S:
                 window.stalls = await stalls_of(table.pools.get(frontend.pool, ()))

@@ -131,6 +131,19 @@ async def test_a_revert_and_an_outage_after_it(user):
 
 
 @thorough
+@story(HASTY)
+async def test_a_revert_that_fails_too(user):
+    stable = user.tasks
+    on_call = await OnCall.begin(user)
+    await user.deploy(user.app, is_broken=True, auto_revert=True)
+    user.observer.on_sample.append(
+        lambda: [task.hang() for task in user.tasks if task not in stable and task.responds]
+    )
+    await on_call.is_told("deployment/default/shop", "reverted to version 0")
+    await on_call.is_told("deployment/default/shop", "has failed.*revert", within_s=200, severity="critical")
+
+
+@thorough
 @story(SHOP)
 async def test_a_waiting_canary_hides_neither_an_outage_nor_its_end(user):
     on_call = await OnCall.begin(user)

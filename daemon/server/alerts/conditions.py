@@ -72,7 +72,12 @@ def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
         yield _about(job.key, "job/{}", text, critical=found.severity is Severity.CRITICAL)
     if (failed := current_deployment(state, job)) is not None and not failed.active:
         text = f"the deployment of version {job.version} of {{}} has failed"
-        yield _about(job.key, "deployment/{}", text, since_ns=state.calendar.day_ns(failed.modify_time_ns))
+        # its receivers know this id from the revert, and would go on believing that the job has been repaired
+        is_revert = job.reverts_to >= 0 and reverted_deployment(state, job) is not None
+        if is_revert:
+            text += f", which was the revert to version {job.reverts_to}"
+        since_ns = state.calendar.day_ns(failed.modify_time_ns)
+        yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert)
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
         at_ns = state.calendar.day_ns(failed.modify_time_ns)

@@ -43,7 +43,7 @@ def current_failure(
         return None
     instances = [f"{each.address}:{each.port}" for each in backend.upstreams]
     if stored is not None and not is_failing:
-        has_recovered = any(rate.errors < rate.requests for rate in rates)
+        has_recovered = any(rate.has_success and rate.errors < rate.requests for rate in rates)
         # a correction must be able to become healthy without traffic, but the same version proves nothing
         is_replaced = job_version != stored.job_version and set(instances).isdisjoint(stored.instances)
         is_replaced &= not is_deploying and not any(rate.errors for rate in rates)

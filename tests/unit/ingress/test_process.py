@@ -126,3 +126,20 @@ def test_an_interrupted_response_counts_only_if_the_instance_has_broken_it_off(e
     log.feed(b'{"user_id": "a.com 1.5 ", "status": 200, "duration": 0}\n' * 2, 0)
     assert log.take_abandoned() == abandoned
     assert not log.last_message
+
+
+@pytest.mark.parametrize(
+    ("status", "user_id", "succeeded"),
+    [
+        (200, "a 1.5 ", True),
+        (302, "a 1.5 ", True),
+        (404, "a 1.5 ", False),
+        (308, "a", False),
+        (0, "a  ", False),
+    ],
+)
+def test_only_a_good_status_from_an_instance_is_a_success(status, user_id, succeeded):
+    log = AccessLog()
+    log.feed(line(status=status, user_id=user_id), 0)
+    assert ("a" in log.take_succeeded()) == succeeded
+    assert not log.take_succeeded()

@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.real_time, pytest.mark.skipif(not find_program("ss"), 
         pytest.param([], (0, 0), id="unused"),
         pytest.param(["request"], (1, 1), id="a hang"),
         pytest.param(["request", "response"], (0, 0), id="a download"),
+        pytest.param(["upgrade"], (0, 0), id="a WebSocket that is accepted at once"),
         pytest.param(["request", "response", "request"], (1, 0), id="a hang on a reused connection"),
     ],
 )
@@ -29,9 +30,12 @@ async def test_a_connection(exchange, expected, monkeypatch):
         proxy = stack.enter_context(socket.create_connection(listener.getsockname()))
         instance = stack.enter_context(listener.accept()[0])
         for message in exchange:
-            sender, receiver = (proxy, instance) if message == "request" else (instance, proxy)
-            sender.sendall(b"data")
-            receiver.recv(4)
+            if message in ("request", "upgrade"):
+                proxy.sendall(b"data")
+                instance.recv(4)
+            if message in ("response", "upgrade"):
+                instance.sendall(b"data")
+                proxy.recv(4)
             await asyncio.sleep(0.05)  # sleep: the kernel's clock must advance
         instances = [Upstream(*listener.getsockname()), Upstream("::1", 1)]
         assert await stalls.stalls_of(instances) == expected

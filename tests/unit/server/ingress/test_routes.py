@@ -343,6 +343,8 @@ async def test_all_views_show_a_route_whose_requests_fail(kit, errors, route, he
     follower = State.restore(kit.server.context.state.snapshot().pieces())
     assert HealthIndex(follower, time_ns).jobs()["default", "shop"].health == health
     await kit.watch(report=replace(report, error_rates={HOST: ErrorRate(requests=3)}))
+    assert (await kit.route(2)).status == route, "only a scanner has got its 404"
+    await kit.watch(report=replace(report, error_rates={HOST: ErrorRate(requests=3, has_success=True)}))
     assert (await kit.route(2)).status == "ready"
     assert (await kit.do(api.JOB_LIST)).jobs[0].health == "healthy"
 
