@@ -6,14 +6,14 @@ from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
-from daemon.model.node import LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM, VOLUME_PROBLEM, Node
+from daemon.model.node import BRIDGE_BLOCKED, LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM, VOLUME_PROBLEM, Node
 from daemon.model.volume import source_of
 from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.
 AGENT_RESTART_NS = 30 * NS_PER_S
 #: the beginnings and the end of the attributes in which a node reports problems of its allocations.
-_PROBLEMS = (LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
+_PROBLEMS = (BRIDGE_BLOCKED, LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
 _PAUSED = ".paused"
 
 

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from daemon.health import batch
 from daemon.health.availability import slowest_rules
 from daemon.health.census import Census, GroupCensus
+from daemon.health.connectivity import blocked_ports, upstream_problem
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
-from daemon.health.upstreams import upstream_problem
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
@@ -127,7 +127,9 @@ def _of_service(state: State, job: Job, deadlines: Deadlines, trusts_counters: b
     if looping := looping_instances(state, job, deadlines):
         problem = f"{looping[0]} has failed {FAILURES} times within {PERIOD_MINUTES} minutes"
         return found._replace(health=JobHealth.RESTARTING, problem=problem)
-    if not trusts_counters and (problem := upstream_problem(state, job, deadlines)):
+    if not trusts_counters and (
+        problem := upstream_problem(state, job, deadlines) or blocked_ports(state, job)
+    ):
         return found._replace(health=JobHealth.DEGRADED, problem=problem)
     if found.phase is JobPhase.DEPLOYMENT_FAILED:
         health = JobHealth.DEGRADED if totals.running else JobHealth.FAILED

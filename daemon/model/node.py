@@ -14,6 +14,8 @@ DISK_PROBLEM = "unique.storage.problem"
 LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
 #: a list of `failing_upstream`, with commas.
 MESH_FAILING = "unique.mesh.failing"
+#: why other machines cannot reach the ports that are mapped to the bridge.
+BRIDGE_BLOCKED = "unique.network.bridge-blocked"
 #: followed by the directory of a volume: why that cannot be written.
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.

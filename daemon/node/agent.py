@@ -16,6 +16,7 @@ import logging
 import os
 import random
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
@@ -236,7 +237,7 @@ class NodeAgent:
             ("probes", self._probes.run),
             ("devices", self._devices.run),
             ("clock", self._machine.clock.watch),
-            ("bridge", self._machine.networks.watch),
+            ("bridge", partial(self._machine.networks.watch, self._heartbeat.changed)),
             ("usage measurements", self.usage.measure),
             ("usage history", self.usage.write),
             ("load reports", self._load.run),

@@ -150,7 +150,7 @@ class NoNetworks:
     def keep_only(self, alloc_ids):
         pass
 
-    async def watch(self):
+    async def watch(self, on_change):
         await asyncio.Event().wait()
 
 

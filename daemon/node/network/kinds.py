@@ -114,9 +114,9 @@ class AllNetworks:
         self._bridge.keep_only(alloc_ids)
         self._cni.keep_only(alloc_ids)
 
-    async def watch(self) -> None:
+    async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair the bridge for ever."""
-        await self._bridge.watch()
+        await self._bridge.watch(on_change)
 
     def close(self) -> None:
         """Let another agent have the bridge. Idempotent."""

@@ -19,9 +19,10 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.model.node import Node, NodeNetwork
+from daemon.model.node import BRIDGE_BLOCKED, Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.node.network import links, programs
+from daemon.node.network.blockage import why_blocked
 from daemon.node.network.firewall import forwarding, no_forwarding
 from daemon.node.network.plan import (
     MARK_MAX,
@@ -79,6 +80,8 @@ class Networks:
         self.problem = "the agent has not checked yet"
         #: the port at the bridge's address at which the agent answers DNS; 0: none. Set before the first `attach`.
         self.dns_port = 0
+        #: why other machines cannot reach the mapped ports, as of the last repair.
+        self.blockage = ""
         self._directory = directory
         self._everywhere = everywhere
         self._leases: dict[str, Lease] = {}
@@ -155,6 +158,8 @@ class Networks:
         own = NodeNetwork(device=self.bridge.name, ip=self.bridge.gateway, mode="bridge")
         total = msgspec.structs.replace(node.node_resources, networks=(*node.node_resources.networks, own))
         attributes = {**node.attributes, "network.bridge": self.bridge.subnet}
+        if self.blockage:
+            attributes[BRIDGE_BLOCKED] = self.blockage
         return msgspec.structs.replace(node, attributes=attributes, node_resources=total)
 
     # allocations
@@ -363,6 +368,7 @@ class Networks:
                 return
             self._try(lambda: self._isolate(self._leases.values()))
             self._make_bridge()
+            programs.ip([f"link set dev {self.bridge.name} up"])
             programs.change_filter_rules(self.bridge, forwarding)
             if not self._rules or programs.rules(self.bridge) != self._rules:
                 if self._rules:
@@ -371,6 +377,9 @@ class Networks:
                     )
                 self._replace()
                 self._rules = programs.rules(self.bridge)
+        # some builds of nft have no JSON
+        with suppress(NetworkProblem):
+            self.blockage = why_blocked()
 
     def _try(self, work: Callable[[], None]) -> None:
         try:
@@ -378,12 +387,18 @@ class Networks:
         except (NetworkProblem, OSError) as error:
             log.error("networks of allocations: %s", error)
 
-    async def watch(self) -> None:
+    async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair for ever. Other programs flush rules, for example when a firewall is loaded again."""
+        reported = ""
         while True:
+            if self.blockage != reported:
+                reported = self.blockage
+                on_change()
             await asyncio.sleep(_REPAIR_S)
             if self._leases:
                 await asyncio.to_thread(self.repair)
+            else:
+                self.blockage = ""
 
     def close(self) -> None:
         """Let another agent have the bridge. The networks stay. Idempotent."""

@@ -66,8 +66,8 @@ class RouteFailureController(Controller):
                 failure = RouteFailure(text=f"route {id_}: {problem}")
             elif failure is None and backend.upstreams and is_unserved:
                 failure = RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
-            elif failure is None and status.has_expired(backend.claim.route):
-                failure = RouteFailure(text=f"route {id_} has an expired certificate")
+            elif failure is None and (fault := status.certificate_fault(backend.claim.route)):
+                failure = RouteFailure(text=f"route {id_} {fault}")
             if failure is not None:
                 found[backend.claim.namespace, backend.claim.job_id][id_] = failure
         return dict(found)

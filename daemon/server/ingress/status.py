@@ -141,7 +141,7 @@ class Status:
         if route.tls != NO_TLS:
             certificate = self._certificate(route.host)
             problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
-            is_down |= self.has_expired(route)
+            is_down |= bool(self.certificate_fault(route))
             is_awaited = (
                 not certificate.problem and certificate.source != self._routes.served[route.host].wanted
             )
@@ -243,16 +243,19 @@ class Status:
             return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
         if is_unserved:
             return "has no working ingress node"
-        return "has an expired certificate" if self.has_expired(claim.route) else ""
+        return self.certificate_fault(claim.route)
 
-    def has_expired(self, route: Route) -> bool:
-        """The cluster's own certificate may have taken its place, which clients reject as well."""
+    def certificate_fault(self, route: Route) -> str:
+        """Why clients reject it, as the end of a sentence about the route; "" if they have no reason."""
         if route.tls == NO_TLS:
-            return False
+            return ""
         served = self._routes.served[route.host]
-        return 0 < served.expires_ns < self._now_ns or (
-            served.source != served.wanted and "expired" in served.problem
-        )
+        is_replaced = served.source != served.wanted and bool(served.problem)
+        if 0 < served.expires_ns < self._now_ns or (is_replaced and "expired" in served.problem):
+            return "has an expired certificate"
+        if is_replaced and served.source != ACME:
+            return "lacks its own certificate, so clients reject it"
+        return ""
 
     def _is_wanted(self, claim: Claim, health: Assessment) -> bool:
         """Whether the route should have an instance now. One that a deployment adds has none until it is through."""

@@ -317,3 +317,26 @@ def test_links_have_the_mtu_of_the_default_route_up_to_that_of_ethernet(tmp_path
     assert [programs.links("dev", name)[0]["mtu"] for name in ("encamp", port_name(A))] == [expected] * 2
     made.detach([A])
     made.close()
+
+
+def test_a_repair_brings_the_bridge_up_and_says_what_still_blocks_it(tmp_path):
+    def blockage_after(*command):
+        run(*command)
+        made.repair()
+        return made.blockage
+
+    made = opened(tmp_path)
+    attach(made, A, PORTS)
+    assert not blockage_after("ip", "link", "set", "encamp", "down")
+    assert "encamp:" in run("ip", "link", "show", "up")
+    assert "forwarding is off" in blockage_after("sysctl", "net.ipv4.ip_forward=0")
+    assert not blockage_after("sysctl", "net.ipv4.ip_forward=1")
+    assert not blockage_after("iptables", "-P", "FORWARD", "DROP")
+    chain = (
+        "add table inet own; add chain inet own wall { type filter hook forward priority 0; policy drop; }"
+    )
+    assert "inet own wall" in blockage_after("nft", chain)
+    assert blockage_after("nft", "add rule inet own wall ct state established,related accept")
+    assert not blockage_after("nft", "add rule inet own wall oifname encamp ct status dnat accept")
+    made.detach([A])
+    made.close()

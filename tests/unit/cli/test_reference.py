@@ -18,7 +18,7 @@ from daemon.jobspec import support
 from daemon.jobspec.hcl.functions import registry
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
-from daemon.model.node import DISK_PROBLEM, LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM
+from daemon.model.node import BRIDGE_BLOCKED, DISK_PROBLEM, LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM
 from daemon.model.vault import version_attribute
 from daemon.template.render import NAMES
 from plugins.manager import PluginManager
@@ -108,7 +108,14 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
     }
     found |= {
         f"attr.{each}"
-        for each in (version_attribute("default"), DISK_PROBLEM, LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING)
+        for each in (
+            version_attribute("default"),
+            BRIDGE_BLOCKED,
+            DISK_PROBLEM,
+            LOST_ADDRESSES,
+            MESH_PROBLEM,
+            MESH_FAILING,
+        )
     }
     listed = names("node-attributes")
     assert {each for each in found if not pattern(listed).fullmatch(each)} == set()

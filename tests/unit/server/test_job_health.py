@@ -155,6 +155,25 @@ async def test_an_instance_whose_address_the_node_has_lost_is_not_available(kit,
     assert await health(kit) == ("unhealthy" if is_its_own else "healthy")
 
 
+@pytest.mark.parametrize(("mode", "expected"), [("bridge", "degraded"), ("host", "healthy")])
+async def test_mapped_ports_on_a_node_that_forwards_nothing(kit, mode, expected):
+    node = make_node("n")
+    resources = replace(
+        node.node_resources,
+        networks=(
+            *node.node_resources.networks,
+            NodeNetwork(device="encamp", ip="172.26.64.1", mode="bridge"),
+        ),
+    )
+    attributes = node.attributes | {"unique.network.bridge-blocked": "IP forwarding is off"}
+    node = replace(node, node_resources=resources, attributes=attributes)
+    await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
+    network = Network(mode=mode, dynamic_ports=(Port(label="http"),))
+    await deployed(kit, node, make_job(group={"networks": (network,)}))
+    assert await health(kit) == expected
+    assert ("IP forwarding is off" in (await kit.why("web")).headline) == (expected == "degraded")
+
+
 async def test_a_paused_container_is_not_available(kit):
     node, job = await kit.node(), make_job(count=2)
     await deployed(kit, node, job)

@@ -381,8 +381,11 @@ async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
         assert not (await kit.do(api.JOB_WHY, id="shop")).ok
         # another route makes the servers read the certificate again
         await kit.run(job("other", name="other", host="other.example.com"))
-    await kit.run_and_settle(job(tls="none", basic_auth="nomad/jobs/shop"))
     await kit.do(api.VARIABLE_DELETE, path="nomad/jobs/shop")
+    assert "clients reject it" in (await alerts())[f"route/{HOST}/unavailable"]
+    assert (await kit.route(2)).status == "unavailable"
+    assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
+    await kit.run_and_settle(job(tls="none", basic_auth="nomad/jobs/shop"))
     assert "does not exist" in (await alerts())[f"route/{HOST}/basic-auth"]
     assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
 

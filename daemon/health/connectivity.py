@@ -1,14 +1,35 @@
-"""Finds an instance whose connections to an upstream in the mesh all fail. Pure."""
+"""Finds an instance that works, but cannot reach an upstream in the mesh, or cannot be reached from outside. Pure."""
 
 from __future__ import annotations
 
 from daemon.health.deadlines import Deadlines
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import MESH_FAILING, failing_upstream
+from daemon.model.node import BRIDGE_BLOCKED, MESH_FAILING, failing_upstream
 from daemon.state.state import State
 
 _RECHECK_NS = 10 * NS_PER_S
+
+
+def blocked_ports(state: State, job: Job) -> str:
+    """A clause about them, or "". Routes and the mesh are judged by their traffic."""
+    groups = {
+        group.name for group in job.task_groups if _maps_ports(group) and not (group.routed or group.connects)
+    }
+    if not groups:
+        return ""
+    for alloc in state.alloc_outlines(*job.key):
+        node = state.node(alloc.node_id)
+        if node is None or alloc.terminal or alloc.task_group not in groups:
+            continue
+        if cause := node.attributes.get(BRIDGE_BLOCKED):
+            return f"no packets of other machines reach its ports on {node.name}: {cause}"
+    return ""
+
+
+def _maps_ports(group: TaskGroup) -> bool:
+    bridged = (network for network in group.networks if network.mode == "bridge")
+    return any(not port.loopback for each in bridged for port in (*each.reserved_ports, *each.dynamic_ports))
 
 
 def upstream_problem(state: State, job: Job, deadlines: Deadlines) -> str:
