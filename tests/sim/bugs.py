@@ -382,7 +382,7 @@ BUGS = {
     "derive the routes only once": Bug(RouteController, "observe", _drop, "instead of", 1, "ingress"),
     "revive nothing": Bug(apply_nodes, "revive", _drop, "stays lost", 1, "late_returns"),
     "revive what was replaced": Bug(
-        revival, "_is_wanted", lambda real: lambda *_: True, "is wanted running", 60, "late_returns"
+        revival, "_is_wanted", lambda real: lambda *_: True, "is wanted running", 10, "late_returns"
     ),
     "apply a plan that was made for a loss": Bug(
         revival, "is_stale", _drop, "is wanted running", 60, "late_returns"

@@ -60,6 +60,10 @@ def late_returns(cluster):
     world.at(saved_s, _save, cluster, backups)
     world.at(saved_s + 5.0, _change_meta, cluster)
     world.at(random.uniform(140.0, 200.0), _restore, cluster, backups)
+    # a version that is submitted during the loss replaces the allocation without a link to it
+    for at, mark, node in (6.0, "first", cluster.nodes[1]), (68.0, "second", cluster.nodes[2]):
+        job = _job(random, "moved-0", mark, nodes=[node.name])
+        world.at(at, cluster.users.submit, api.JobRegisterRequest(job=job))
     return (_REVIVED, _RESTORED)
 
 
