@@ -15,6 +15,8 @@ _WINDOW_S, _KEPT_S = 30.0, 1800.0
 _REQUESTS_MIN = 10
 #: a route fails if so many requests, and this share, have failed, and not only in one burst.
 _ERRORS_MIN, _SHARE_MIN, _BURST_S = 3, 0.2, 10.0
+#: a lower share suffices if all other requests get a 4xx status, as those of scanners do.
+_SHARE_WITHOUT_SUCCESS = 0.05
 #: a route that used to respond quickly hangs if requests have arrived so often, over so long, and none has ended.
 _ARRIVALS_MIN, _HANG_S, _QUICK_US = 6, 25.0, 5_000_000
 #: so many suffice if it has never had a long request: a pool of waiting clients sends no further ones.
@@ -49,15 +51,18 @@ class ErrorWindow:
         #: measured while `may_hang`; None: unknown.
         self.stalls: Stalls | None = None
 
-    def note_arrivals(self, now_s: float, ended: Requests | None, *, has_arrivals: bool) -> None:
+    def note_arrivals(
+        self, now_s: float, ended: Requests | None, *, has_arrivals: bool, has_success: bool = False
+    ) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
+        if ended is not None and self._hangs(now_s):
+            self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
+            if has_success and self._may_predate_hang(now_s, ended):
+                ended = None
         if ended is not None:
             total, errors, timed, _, longest_us = ended
-            if self._hangs(now_s):
-                self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
             self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
-            if not errors:  # those may have waited for an instance
-                self._was_quick = timed > 0 and longest_us < _QUICK_US
+            self._was_quick |= timed > 0 and not errors and longest_us < _QUICK_US
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
         if ended is None and has_arrivals:
@@ -65,6 +70,13 @@ class ErrorWindow:
                 self._first_arrival_s = now_s
             self._last_arrival_s = now_s
             self._arrivals += 1
+
+    def _may_predate_hang(self, now_s: float, ended: Requests) -> bool:
+        """Whether these are long requests, such as downloads, while others are still waiting."""
+        _, _, timed, sum_us, _ = ended
+        if sum_us < timed * _HANG_S * 1e6:
+            return False
+        return self.stalls is not None or now_s - self._last_arrival_s < _HANG_S
 
     def forget_failures(self) -> None:
         """For new instances. How quickly the route should respond stays known."""
@@ -92,7 +104,8 @@ class ErrorWindow:
 
         errors = sum(map(failed, samples))
         times = [each.time_s for each in samples if failed(each)]
-        is_high = errors >= max(_ERRORS_MIN, _SHARE_MIN * requests) and times[-1] - times[0] >= _BURST_S
+        share = _SHARE_MIN if any(each.has_success for each in samples) else _SHARE_WITHOUT_SUCCESS
+        is_high = errors >= max(_ERRORS_MIN, share * requests) and times[-1] - times[0] >= _BURST_S
         latest = self._latest(now_s, _BURST_S)
         return ErrorRate(
             requests=requests,

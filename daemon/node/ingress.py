@@ -187,7 +187,12 @@ class NodeIngress:
             window, former = before.get(id_) or (ErrorWindow(), set())
             new = report.requests.get(id_, Requests())
             forwarded = new.total - report.unforwarded.get(id_, 0)
-            window.note_arrivals(now_s, new if forwarded else None, has_arrivals=frontend.pool in asked)
+            window.note_arrivals(
+                now_s,
+                new if forwarded else None,
+                has_arrivals=frontend.pool in asked,
+                has_success=id_ in succeeded,
+            )
             window.add(
                 now_s, forwarded, new.errors, report.abandoned.get(id_, 0), has_success=id_ in succeeded
             )

@@ -76,3 +76,26 @@ def test_the_connections_decide_whether_long_requests_hang(arrivals, stalls, is_
         window.note_arrivals(second, None, has_arrivals=True)
     window.stalls = stalls
     assert window.rate(60).is_failing == is_failing
+
+
+@pytest.mark.parametrize("ends_at", [6, 57])
+@pytest.mark.parametrize("stalls", [None, Stalls(9, 9)])
+@pytest.mark.parametrize("old", [Requests(1, 0, 1, 10**8, 10**8), Requests(1)], ids=["download", "WebSocket"])
+def test_the_end_of_an_older_request_does_not_hide_a_hang(old, stalls, ends_at):
+    window = ErrorWindow()
+    window.stalls = stalls
+    quick = Requests(1, 0, 1, 900, 900)
+    ended = {0: quick, ends_at: old}
+    for second in range(0, 60, 3):
+        window.note_arrivals(second, ended.get(second), has_arrivals=True, has_success=second in ended)
+    assert window.rate(60).is_failing
+    window.note_arrivals(60, quick, has_arrivals=True, has_success=True)
+    assert not window.rate(60).is_failing
+
+
+@pytest.mark.parametrize("has_success", [True, False])
+def test_the_404s_of_scanners_do_not_hide_errors(has_success):
+    window = ErrorWindow()
+    for second in range(0, 60, 3):
+        window.add(second, 7, 1, 0, has_success=has_success)
+    assert window.rate(60).is_failing != has_success
