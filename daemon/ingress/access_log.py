@@ -20,7 +20,7 @@ class _Line(msgspec.Struct, gc=False):
     msg: str = ""
     error: str = ""
     #: the id of the route. For a forwarded request also, after spaces: the ms until the instance's headers, if it has
-    #: sent any, and Caddy's error.
+    #: sent any, with a slash and their Content-Length; and Caddy's error.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -37,7 +37,7 @@ class AccessLog:
         #: the last line that was not about a request, which says why Caddy has exited.
         self.last_message = ""
         self._rest = b""
-        #: why an instance has broken off the response whose line comes next.
+        #: why Caddy could not read the rest of the response whose line comes next.
         self._broken_off = ""
         self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
@@ -56,14 +56,14 @@ class AccessLog:
             if line.user_id:
                 self._count(line, now_s)
             elif line.logger == "http.handlers.reverse_proxy":
-                is_by_instance = line.error.startswith("reading: ") and "canceled" not in line.error
-                self._broken_off = line.error if is_by_instance else ""
+                self._broken_off = line.error if line.error.startswith("reading: ") else ""
             elif line.msg and not line.logger.startswith(("admin.api", "http.log.")):
                 self.last_message = line.msg[:300]
 
     def _count(self, line: _Line, now_s: float) -> None:
         id_, is_forwarded, rest = line.user_id.partition(" ")
-        headers_ms, _, error = rest.partition(" ")
+        headers, _, error = rest.partition(" ")
+        headers_ms, _, length = headers.partition("/")
         counts, duration_us = self._counts[id_], line.duration // 1000
         counts[0] += 1
         counts[1] += line.status >= 500
@@ -87,13 +87,23 @@ class AccessLog:
             # newer versions of Caddy log no duration for an interrupted response
             with suppress(ValueError, OverflowError):
                 duration_us = int(float(headers_ms) * 1000)
-            if self._broken_off:
-                self._abandoned[id_] += 1
-                self.add_error(id_, f"the instance broke off its response: {self._broken_off}", now_s)
-                self._broken_off = ""
+            self._count_interruption(id_, now_s, has_length=bool(length))
         counts[2] += 1
         counts[3] += duration_us
         counts[4] = max(counts[4], duration_us)
+
+    def _count_interruption(self, id_: str, now_s: float, *, has_length: bool) -> None:
+        cause = self._broken_off
+        self._broken_off = ""
+        is_by_client = "canceled" in cause
+        # leaving is the usual end of a stream of events, which has no length
+        if not cause or (is_by_client and not has_length):
+            return
+        self._abandoned[id_] += 1
+        if is_by_client:
+            self.add_error(id_, "a client gave up while it waited for the rest of a response", now_s)
+        else:
+            self.add_error(id_, f"the instance broke off its response: {cause}", now_s)
 
     def add_error(self, id_: str, text: str, now_s: float) -> None:
         self._errors[id_] = now_s, text[:200]

@@ -135,7 +135,8 @@ def _logged(id_: str, *routes: Json) -> Iterator[Json]:
     for each in routes:
         text = id_
         if each["handle"][-1]["handler"] == "reverse_proxy":
-            text += " {http.reverse_proxy.upstream.latency_ms} {http.error.message}"
+            text += " {http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
+            text += " {http.error.message}"
         label = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [text]}
         yield each | {"handle": (label, *each["handle"])}
 

@@ -7,6 +7,7 @@ with one request a minute is judged too, and a busy one recovers quickly.
 from __future__ import annotations
 
 from collections import deque
+from math import inf
 from typing import NamedTuple
 
 from daemon.model.ingress import ErrorRate, Requests
@@ -49,15 +50,28 @@ class ErrorWindow:
         self._arrivals = 0
         self._first_arrival_s = self._last_arrival_s = 0.0
         #: measured while `may_hang`; None: unknown.
-        self.stalls: Stalls | None = None
+        self._stalls: Stalls | None = None
+        #: when a further request has last been found waiting.
+        self._grown_s = -inf
+        #: the duration of the longest successful request.
+        self._longest_s = 0.0
+
+    def note_stalls(self, now_s: float, stalls: Stalls | None) -> None:
+        if stalls and self._stalls and stalls.never_answered > self._stalls.never_answered:
+            self._grown_s = now_s
+        self._stalls = stalls
 
     def note_arrivals(
         self, now_s: float, ended: Requests | None, *, has_arrivals: bool, has_success: bool = False
     ) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
+        if ended is not None and has_success and not self._hangs(now_s):
+            self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
         if ended is not None and self._hangs(now_s):
             self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
-            if has_success and self._may_predate_hang(now_s, ended):
+            # an uptime monitor may get its response while all others keep piling up
+            is_growing = now_s - self._grown_s < _BURST_S
+            if has_success and (is_growing or self._may_predate_hang(now_s, ended)):
                 ended = None
         if ended is not None:
             total, errors, timed, _, longest_us = ended
@@ -76,7 +90,7 @@ class ErrorWindow:
         _, _, timed, sum_us, _ = ended
         if sum_us < timed * _HANG_S * 1e6:
             return False
-        return self.stalls is not None or now_s - self._last_arrival_s < _HANG_S
+        return self._stalls is not None or now_s - self._last_arrival_s < _HANG_S
 
     def forget_failures(self) -> None:
         """For new instances. How quickly the route should respond stays known."""
@@ -116,17 +130,20 @@ class ErrorWindow:
 
     def may_hang(self, now_s: float) -> bool:
         """Whether a request has been open for unusually long, and no other has ended since."""
-        return self._was_quick and self._arrivals > 0 and now_s - self._first_arrival_s >= _HANG_S
+        if not self._arrivals or not (self._was_quick or self._longest_s):
+            return False
+        usual_s = 0.0 if self._was_quick else self._longest_s
+        return now_s - self._first_arrival_s >= usual_s + _HANG_S
 
     def _hangs(self, now_s: float) -> bool:
         if not self.may_hang(now_s):
             return False
         waiting = self._arrivals
-        if self.stalls is not None:
-            if not self.stalls.unanswered:
+        if self._stalls is not None:
+            if not self._stalls.unanswered:
                 return False  # downloads or uploads
             # requests that arrive together are noted as one arrival
-            waiting = max(waiting, self.stalls.never_answered)
+            waiting = max(waiting, self._stalls.never_answered)
         if not self._has_long_requests:
             return waiting >= _POOL_MIN
         return waiting >= _ARRIVALS_MIN and self._last_arrival_s - self._first_arrival_s >= _HANG_S

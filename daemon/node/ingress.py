@@ -209,9 +209,9 @@ class NodeIngress:
             # with HTTP/2 or TLS, the data on a connection need not be a request or its response
             is_plain = not (frontend.transport.is_http2 or frontend.transport.authority)
             if not is_plain or not window.may_hang(now_s):
-                window.stalls = None
+                window.note_stalls(now_s, None)
             elif monotonic() < now_s + _MEASURE_S:
-                window.stalls = await stalls_of(table.pools.get(frontend.pool, ()))
+                window.note_stalls(now_s, await stalls_of(table.pools.get(frontend.pool, ())))
         rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
         return {id_: rate for id_, rate in rates.items() if rate.requests}
 

@@ -74,7 +74,7 @@ def test_the_connections_decide_whether_long_requests_hang(arrivals, stalls, is_
     window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True)
     for second in arrivals:
         window.note_arrivals(second, None, has_arrivals=True)
-    window.stalls = stalls
+    window.note_stalls(0, stalls)
     assert window.rate(60).is_failing == is_failing
 
 
@@ -83,7 +83,7 @@ def test_the_connections_decide_whether_long_requests_hang(arrivals, stalls, is_
 @pytest.mark.parametrize("old", [Requests(1, 0, 1, 10**8, 10**8), Requests(1)], ids=["download", "WebSocket"])
 def test_the_end_of_an_older_request_does_not_hide_a_hang(old, stalls, ends_at):
     window = ErrorWindow()
-    window.stalls = stalls
+    window.note_stalls(0, stalls)
     quick = Requests(1, 0, 1, 900, 900)
     ended = {0: quick, ends_at: old}
     for second in range(0, 60, 3):
@@ -99,3 +99,22 @@ def test_the_404s_of_scanners_do_not_hide_errors(has_success):
     for second in range(0, 60, 3):
         window.add(second, 7, 1, 0, has_success=has_success)
     assert window.rate(60).is_failing != has_success
+
+
+def test_long_polls_hang_when_they_take_much_longer_than_ever():
+    window = ErrorWindow()
+    window.note_arrivals(0, Requests(1, 0, 1, 55 * 10**6, 55 * 10**6), has_arrivals=True, has_success=True)
+    for second in range(3, 90, 3):
+        window.note_arrivals(second, None, has_arrivals=True)
+        assert window.rate(second).is_failing == (second > 83)
+
+
+@pytest.mark.parametrize("keeps_growing", [True, False])
+def test_one_success_ends_a_hang_only_if_no_further_requests_pile_up(keeps_growing):
+    window = ErrorWindow()
+    for second in range(0, 61, 3):
+        waiting = second if keeps_growing else 9
+        window.note_stalls(second, Stalls(waiting, waiting))
+        ended = None if second % 60 else Requests(1, 0, 1, 900, 900)
+        window.note_arrivals(second, ended, has_arrivals=True, has_success=bool(ended))
+    assert window.rate(60).is_failing == keeps_growing

@@ -111,19 +111,20 @@ def test_refused_requests_are_counted_separately():
 
 
 @pytest.mark.parametrize(
-    ("error", "abandoned"),
+    ("error", "length", "abandoned"),
     [
-        ("reading: unexpected EOF", {"a.com": 1}),
-        ("reading: context canceled", {}),
-        ("writing: broken pipe", {}),
+        ("reading: unexpected EOF", b"", {"a.com": 1}),
+        ("reading: context canceled", b"", {}),
+        ("reading: context canceled", b"9000", {"a.com": 1}),
+        ("writing: broken pipe", b"9000", {}),
     ],
 )
-def test_an_interrupted_response_counts_only_if_the_instance_has_broken_it_off(error, abandoned):
+def test_an_interrupted_response_counts_only_if_the_instance_has_not_delivered(error, length, abandoned):
     log = AccessLog()
     log.feed(
         b'{"logger": "http.handlers.reverse_proxy", "msg": "aborting", "error": "%b"}\n' % error.encode(), 0
     )
-    log.feed(b'{"user_id": "a.com 1.5 ", "status": 200, "duration": 0}\n' * 2, 0)
+    log.feed(b'{"user_id": "a.com 1.5/%b ", "status": 200, "duration": 0}\n' % length * 2, 0)
     assert log.take_abandoned() == abandoned
     assert not log.last_message
 
