@@ -65,14 +65,14 @@ class ErrorWindow:
         self, now_s: float, ended: Requests | None, *, has_arrivals: bool, has_success: bool = False
     ) -> None:
         """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
-        if ended is not None and has_success and not self._hangs(now_s):
-            self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
-        if ended is not None and self._hangs(now_s):
-            self._samples.clear()  # what succeeded before the hang is no evidence of a recovery
+        if self._hangs(now_s):
+            self._samples.clear()  # what succeeded before is no evidence of a recovery
             # an uptime monitor may get its response while all others keep piling up
             is_growing = now_s - self._grown_s < _BURST_S
-            if has_success and (is_growing or self._may_predate_hang(now_s, ended)):
+            if ended is not None and has_success and (is_growing or self._may_predate_hang(now_s, ended)):
                 ended = None
+        elif ended is not None and has_success:
+            self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
         if ended is not None:
             total, errors, timed, _, longest_us = ended
             self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
@@ -87,8 +87,7 @@ class ErrorWindow:
 
     def _may_predate_hang(self, now_s: float, ended: Requests) -> bool:
         """Whether these are long requests, such as downloads, while others are still waiting."""
-        _, _, timed, sum_us, _ = ended
-        if sum_us < timed * _HANG_S * 1e6:
+        if ended.duration_us < ended.timed * _HANG_S * 1e6:
             return False
         return self._stalls is not None or now_s - self._last_arrival_s < _HANG_S
 

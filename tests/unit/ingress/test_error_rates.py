@@ -118,3 +118,13 @@ def test_one_success_ends_a_hang_only_if_no_further_requests_pile_up(keeps_growi
         ended = None if second % 60 else Requests(1, 0, 1, 900, 900)
         window.note_arrivals(second, ended, has_arrivals=True, has_success=bool(ended))
     assert window.rate(60).is_failing == keeps_growing
+
+
+def test_a_restart_of_the_proxy_is_no_recovery_from_a_hang():
+    window = ErrorWindow()
+    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True, has_success=True)
+    window.add(0, 1, 0, 0, has_success=True)
+    for second in range(3, 60, 3):
+        window.note_arrivals(second, None, has_arrivals=True)
+    window.note_stalls(60, Stalls(0, 0))
+    assert not window.rate(60).has_success
