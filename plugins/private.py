@@ -47,7 +47,7 @@ def private_database(path: Path) -> None:
 
 
 def replace_private_file(path: Path, content: bytes, *, sync: bool = False) -> None:
-    """Write a file atomically; it must have one writer. `sync`: a power cut cannot truncate it. Raises: OSError."""
+    """Write a file atomically; it must have one writer. `sync`: a power cut cannot undo it. Raises: OSError."""
     temporary = path.with_name(f"{path.name}.new")
     with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
         file.write(content)
@@ -55,3 +55,9 @@ def replace_private_file(path: Path, content: bytes, *, sync: bool = False) -> N
             file.flush()
             os.fsync(file.fileno())
     temporary.replace(path)
+    if sync:
+        directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            os.fsync(directory)
+        finally:
+            os.close(directory)

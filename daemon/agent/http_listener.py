@@ -8,7 +8,6 @@ servers give to HTTP.
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import socket
 from contextlib import suppress
@@ -34,7 +33,8 @@ from daemon.node.ports import ServerPort
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
-from plugins.python_command import python_command
+from plugins.helpers.kinds import HTTP
+from plugins.helpers.spawn import attached
 
 if TYPE_CHECKING:
     from daemon.agent.certificate import Renewal
@@ -51,12 +51,11 @@ class HttpListener:
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
-        self._activation = Activation("the HTTP process", log)
+        self._activation = Activation(HTTP.name, log)
         self._dispatcher = Dispatcher()
         self._rpc_path = Path()
         #: the socket over which the process calls the agent.
         self._rpc: Listener | None = None
-        self._process: asyncio.subprocess.Process | None = None
         self._scope = Scope("http", on_failure=self._failed)
         #: port of the API; 0: it is not served.
         self.port = 0
@@ -205,15 +204,14 @@ class HttpListener:
                 headers=sent_headers(config.http),
                 tls=self._tls,
             )
-            process = self._process = await asyncio.create_subprocess_exec(
-                *python_command("daemon.http"),
-                stdin=asyncio.subprocess.PIPE,
-                pass_fds=(*numbers, setup.channel),
-            )
-        assert process.stdin is not None
-        process.stdin.write(msgspec.json.encode(setup) + b"\n")
-        process.stdin.close()
-        return await process.wait()
+            async with attached(HTTP, (*numbers, setup.channel), end_s=_END_S) as process:
+                channel.close()
+                assert process.stdin is not None
+                process.stdin.write(msgspec.json.encode(setup) + b"\n")
+                try:
+                    return await process.wait()
+                finally:
+                    self.channel.disconnect()  # which tells it to end
 
     @staticmethod
     def _failed(task: str, error: BaseException) -> None:
@@ -223,14 +221,6 @@ class HttpListener:
         """End the process and stop listening. Idempotent."""
         await self._scope.close()
         self.channel.close()
-        process, self._process = self._process, None
-        if process is not None and process.returncode is None:
-            try:
-                await asyncio.wait_for(process.wait(), _END_S)
-            except TimeoutError:
-                with suppress(ProcessLookupError):
-                    process.kill()
-                await process.wait()
         if self._rpc is not None:
             await self._rpc.close()
         self._activation.close()

@@ -21,6 +21,7 @@ from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits
 from daemon.node.consul.clients import Clients
 from daemon.node.consul.feed import ApiSetup, Update, read_frame
 from plugins import openfiles
+from plugins.helpers.pings import answer_pings
 
 _BACKLOG = 4096
 
@@ -40,6 +41,7 @@ class _Limits(Limits):
 
 async def serve() -> None:
     """Answer requests until the agent ends. Raises: EOFError."""
+    answer_pings()
     loop, pipe = asyncio.get_running_loop(), asyncio.StreamReader()
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(pipe), sys.stdin)
     setup = msgspec.msgpack.decode(await read_frame(pipe), type=ApiSetup)

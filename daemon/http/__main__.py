@@ -25,6 +25,7 @@ from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from plugins import openfiles
+from plugins.helpers.pings import answer_pings
 
 log = logging.getLogger("encamp.http")
 
@@ -118,6 +119,7 @@ class _Server(uvicorn.Server):
 
 async def serve(setup: HttpSetup) -> None:
     """Answer requests until the agent ends."""
+    answer_pings()
     client = Client(Address("ipc", setup.agent))
     await client.start()
     config = uvicorn.Config(

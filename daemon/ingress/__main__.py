@@ -8,6 +8,7 @@ import os
 import shutil
 import socket
 import sys
+from contextlib import closing
 from pathlib import Path
 from time import monotonic
 
@@ -26,11 +27,13 @@ from daemon.model.base import decode
 from daemon.model.ingress import KeyPair
 from daemon.model.route import TLS_MODES
 from daemon.proxy import control
+from plugins.helpers.kinds import CADDY
+from plugins.helpers.watchdog import Watchdog
 
 log = logging.getLogger("encamp.ingress")
 #: a new route and its certificate arrive within this time, and share a reload.
 _BATCH_S = 0.25
-_RETRY_S, _CHECK_S = 2.0, 10.0
+_RETRY_S = 2.0
 
 
 class Ingress:
@@ -42,11 +45,17 @@ class Ingress:
         self._site = Site(self._table.settings, dns_port)
         self._changed = Signal()
         self._log = AccessLog()
-        self._log_fd = caddy.log_pipe(lambda data: self._log.feed(data, monotonic()))
+        self._log_fd = caddy.log_pipe(self._on_log)
+        self._watchdog: Watchdog | None = None
         self._taken_s = monotonic()
         self._problem = self._crash = ""
         #: whether Caddy accepts each certificate of a variable. One that it rejects would fail the whole reload.
         self._accepted: dict[KeyPair, bool] = {}
+
+    def _on_log(self, data: bytes) -> None:
+        self._log.feed(data, monotonic())
+        if self._watchdog is not None:
+            self._watchdog.note_response()
 
     async def load(self, path: str) -> bool:
         """Take a table. Returns False when nothing is left to do."""
@@ -93,21 +102,22 @@ class Ingress:
             self._site, began_s = Site(self._table.settings, self._site.dns_port), monotonic()
             try:
                 async with caddy.running(self._site.settings, "run", BASE, self._log_fd) as process:
-                    if (code := await first(process.wait(), self._follow(process.pid))) is not None:
-                        self._exited(code)
+                    with closing(Watchdog(CADDY, process.pid, caddy.ping)) as self._watchdog:
+                        if (code := await first(process.wait(), self._follow())) is not None:
+                            self._exited(code, self._watchdog.verdict)
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
             self._loaded = Table()
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
 
-    def _exited(self, code: int) -> None:
+    def _exited(self, code: int, hang: str) -> None:
         """Caddy restarts before the agent polls again, so the reason is kept for the next report."""
-        how = (
-            f"was killed by signal {-code}"
-            if code < 0
-            else f"has exited with code {code}: {self._log.last_message}"
-        )
-        self._crash = f"Caddy {how}"
+        if hang:
+            self._crash = f"Caddy was replaced, because {hang}"
+        elif code < 0:
+            self._crash = f"Caddy was killed by signal {-code}"
+        else:
+            self._crash = f"Caddy has exited with code {code}: {self._log.last_message}"
         self._fail(self._crash)
         for each in self._loaded.config.frontends:
             self._log.add_error(each.route.id, self._crash, monotonic())
@@ -117,17 +127,13 @@ class Ingress:
             log.warning("%s", problem)
         self._problem = problem
 
-    async def _follow(self, pid: int) -> None:
+    async def _follow(self) -> None:
         """Reload Caddy after each change, until other settings need a new process."""
         while (table := self._table).settings == self._site.settings:
             if table.config_version == self._loaded.config_version:
                 self._problem = ""
-                if await self._changed.wait_past(self._changed.value, _CHECK_S):
-                    await asyncio.sleep(_BATCH_S)
-                # it is not killed, because it may only be overloaded
-                while not await caddy.responds():
-                    self._fail(f"Caddy (pid {pid}) does not respond; if you kill it, it is started again")
-                    await asyncio.sleep(_RETRY_S)
+                await self._changed.wait_past(self._changed.value)
+                await asyncio.sleep(_BATCH_S)
                 continue
             try:
                 await self._reload(table)

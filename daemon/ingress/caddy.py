@@ -17,7 +17,7 @@ from plugins.syscalls import become_listener, die_with_parent
 
 #: relative, because Caddy's user cannot enter the directories above it.
 HOME = Path("caddy")
-_LOAD_S, _PING_S = 60.0, 15.0
+_LOAD_S = 60.0
 _PIPE_BYTES = 1 << 20
 #: the log is read in batches, so that a request does not cost a switch of processes.
 _BATCH_S = 0.05
@@ -99,11 +99,10 @@ async def load(config: Json) -> None:
     await _ask("POST /load", json.dumps(config).encode(), _LOAD_S)
 
 
-async def responds() -> bool:
-    with suppress(OSError):
-        await _ask("GET /config/admin", b"", _PING_S)
-        return True
-    return False
+async def ping() -> None:
+    """Any response counts. A request for the configuration would wait for a reload. Raises: OSError."""
+    with suppress(Refused):
+        await _ask("GET /reverse_proxy/upstreams", b"", _LOAD_S)
 
 
 async def _ask(request: str, body: bytes, deadline_s: float) -> None:

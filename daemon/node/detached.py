@@ -7,26 +7,28 @@ import logging
 import os
 import signal
 import socket
-import struct
-import subprocess
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
-import daemon
+import encamp
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, STATUS, TABLE
+from plugins.helpers.kinds import Helper, Upgrade
+from plugins.helpers.spawn import spawn_detached
+from plugins.helpers.watchdog import Watchdog, peer_pid
 from plugins.private import private_directory, replace_private_file
-from plugins.python_command import python_command
 from plugins.syscalls import P_PIDFD, memfd_create, pidfd_open, pidfd_send_signal
 
 log = logging.getLogger("encamp.node")
 
-#: time for the process to start and answer. One that takes longer counts as hung, and is killed.
+#: time for the process to start and answer. The watchdog decides whether one that takes longer hangs.
 ANSWER_S = 30.0
 _POLL_S = 0.02
-_LOG_MAX_BYTES = 1024 * 1024
+#: a copy of the table that survives a power loss. It may be a moment older, because no change waits for the disk.
+_SYNCED = f"{TABLE}.synced"
 
 
 class _Table(Protocol):
@@ -41,11 +43,14 @@ R = TypeVar("R")
 class DetachedProcess(Generic[T, R]):
     """The process of one directory, whether this agent has started it or an earlier one."""
 
-    def __init__(self, directory: Path, module: str, noun: str, table: type[T], report: type[R]) -> None:
-        self._module, self._noun = module, noun
+    def __init__(self, directory: Path, helper: Helper, table: type[T], report: type[R]) -> None:
+        self._helper, self._noun = helper, helper.name
         self._table_type, self._report_type = table, report
         self._directory = directory
         self._pidfd: int | None = None
+        self._watchdog: Watchdog | None = None
+        self._unsynced: T | None = None
+        self._syncing: asyncio.Task[None] | None = None
         #: whether the last table is on disk.
         self.is_stored = True
         #: set while no process is known to run.
@@ -54,36 +59,56 @@ class DetachedProcess(Generic[T, R]):
 
     def stored(self) -> T:
         """The table that an earlier agent has written. Blocking."""
-        try:
-            return decode((self._directory / TABLE).read_bytes(), self._table_type)
-        except FileNotFoundError:
-            return self._table_type()
-        except (OSError, InvalidInput) as error:
-            log.warning(
-                "the routes of %s are built again, because its table cannot be read: %s", self._noun, error
-            )
-            return self._table_type()
+        for path in (self._directory / TABLE, self._directory / _SYNCED):
+            try:
+                return decode(path.read_bytes(), self._table_type)
+            except FileNotFoundError:
+                continue
+            except (OSError, InvalidInput) as error:
+                log.warning("%s cannot be read, and is built again: %s", path, error)
+        return self._table_type()
 
     async def _try_store(self, table: T) -> None:
         """Write the table for the next agent; `is_stored` says whether that worked."""
         try:
-            await asyncio.to_thread(self._store, table)
+            await asyncio.to_thread(self._store, table, TABLE)
         except OSError as error:
             if self.is_stored:
                 log.warning("the table of %s is in effect, but not stored yet: %s", self._noun, error)
             self.is_stored = False
         else:
             self.is_stored = True
+            self._unsynced = table
+            if self._syncing is None or self._syncing.done():
+                self._syncing = asyncio.create_task(self._sync(), name=f"sync of the table of {self._noun}")
 
-    def _store(self, table: T) -> None:
+    async def _sync(self) -> None:
+        while self._unsynced is not None:
+            table, self._unsynced = self._unsynced, None
+            try:
+                await asyncio.to_thread(self._store, table, _SYNCED)
+            except OSError:
+                self.is_stored = False
+
+    def _store(self, table: T, name: str) -> None:
         if not table.is_needed:
-            (self._directory / TABLE).unlink(missing_ok=True)
+            for each in (_SYNCED, name):
+                (self._directory / each).unlink(missing_ok=True)
             return
         private_directory(self._directory)
-        replace_private_file(self._directory / TABLE, encode(table))
+        replace_private_file(self._directory / name, encode(table), sync=name == _SYNCED)
 
     async def load(self, table: T) -> R:
         """Let the process use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""
+        report = await self._load(table)
+        release = getattr(report, "release", "")
+        if table.is_needed and self._helper.upgrade is Upgrade.REPLACE and release != encamp.__version__:
+            log.info("replacing %s of version %s", self._noun, release)
+            await self.kill()
+            report = await self._load(table)
+        return report
+
+    async def _load(self, table: T) -> R:
         await self._try_store(table)
         try:
             with open(memfd_create("table"), "wb") as file:
@@ -92,18 +117,14 @@ class DetachedProcess(Generic[T, R]):
                 async with asyncio.timeout(ANSWER_S):
                     return await self._reload(file.fileno(), may_start=table.is_needed)
         except TimeoutError:
-            self._kill()
             raise OSError(
                 f"{self._noun} did not respond within {ANSWER_S:g} s; see {self._directory / LOG}"
             ) from None
 
-    def _kill(self) -> None:
+    async def kill(self) -> None:
         if self._pidfd is not None:
             with suppress(ProcessLookupError):
                 pidfd_send_signal(self._pidfd, signal.SIGKILL)
-
-    async def kill(self) -> None:
-        self._kill()
         await self.has_ended.wait()
 
     async def _reload(self, table_fd: int, *, may_start: bool) -> R:
@@ -152,9 +173,7 @@ class DetachedProcess(Generic[T, R]):
             finally:
                 os.close(base)
             if self._pidfd is None:
-                self._watch(
-                    struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
-                )
+                self._watch(peer_pid(sock))
             socket.send_fds(sock, [request], fds)
             chunks = []
             while chunk := await loop.sock_recv(sock, 1 << 16):
@@ -165,35 +184,33 @@ class DetachedProcess(Generic[T, R]):
             raise ConnectionResetError(f"{self._noun} exited while it was responding") from None
 
     def _spawn(self) -> int:
-        path = self._directory / LOG
-        if path.exists() and path.stat().st_size > _LOG_MAX_BYTES:
-            path.replace(path.with_suffix(".log.old"))
-        # none of the agent's environment, which may have secrets; a session of its own, so that it outlives the agent
-        env = {"PYTHONPATH": str(Path(daemon.__file__).parent.parent)}
-        argv = python_command(self._module, str(self._directory))
-        with path.open("ab") as errors:
-            process = subprocess.Popen(
-                argv, env=env, stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, start_new_session=True
-            )
-        process.returncode = 0  # keeps `subprocess` from reaping it, and from warning that it still runs
-        log.info("started %s (pid %d)", self._noun, process.pid)
-        return process.pid
+        pid = spawn_detached(self._helper, str(self._directory), log=self._directory / LOG)
+        log.info("started %s (pid %d)", self._noun, pid)
+        return pid
 
     def _watch(self, pid: int) -> None:
         with suppress(ProcessLookupError):
             self._pidfd = pidfd_open(pid)
             self.has_ended.clear()
+            self._watchdog = Watchdog(self._helper, pid, partial(self._ask, STATUS))
             asyncio.get_running_loop().add_reader(self._pidfd, self._ended)
 
     def _ended(self) -> None:
         assert self._pidfd is not None
         with suppress(ChildProcessError):  # an earlier agent has started it
             os.waitid(P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
-        self.close()
+        self._unwatch()
         self.has_ended.set()
 
     def close(self) -> None:
         """Stop watching; the process continues. Idempotent."""
+        if self._syncing is not None:
+            self._syncing.cancel()
+        self._unwatch()
+
+    def _unwatch(self) -> None:
+        if self._watchdog is not None:
+            self._watchdog.close()
         if self._pidfd is not None:
             asyncio.get_running_loop().remove_reader(self._pidfd)
             os.close(self._pidfd)

@@ -13,7 +13,6 @@ from time import monotonic
 
 from msgspec.structs import replace
 
-import encamp
 from daemon.aio.futures import first
 from daemon.aio.signal import Signal
 from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest
@@ -29,6 +28,7 @@ from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.stalls import stalls_of
 from daemon.node.usage.core import Key
+from plugins.helpers.kinds import INGRESS
 from plugins.python_command import find_program
 
 log = logging.getLogger("encamp.ingress")
@@ -54,7 +54,7 @@ class NodeIngress:
         self._node = node
         self._server = server
         self._record = record
-        self._process = DetachedProcess(directory, "daemon.ingress", "the ingress process", Table, Report)
+        self._process = DetachedProcess(directory, INGRESS, Table, Report)
         self._table = self._process.stored() if settings.enabled else Table()
         self._given: Table | None = None
         self._caddy = self._table.settings.caddy
@@ -140,10 +140,6 @@ class NodeIngress:
             self._caddy = program or self._caddy
             full = replace(table, settings=replace(self._settings, caddy=self._caddy))
             report, self._given = await process.load(full), table
-            if table.is_needed and report.release != encamp.__version__:
-                log.info("replacing the ingress process of version %s", report.release)
-                await process.kill()
-                report = await process.load(full)
         if not table.is_needed:
             report = Report(version=table.config_version, problem=missing)
         problem = report.problem and (missing or report.problem)

@@ -2,8 +2,8 @@
 
 Theory: one asyncio task owns the connection. When it breaks, the task connects again, and starts a new supervisor if
 necessary. Then both sides are synchronised: this process reports the exit statuses that it has collected meanwhile,
-opens the spare ends of the pipes, and watches tasks that have become its children. A watchdog regularly checks that the
-supervisor answers, and `problem` describes the current problem.
+opens the spare ends of the pipes, and watches tasks that have become its children. A supervisor that hangs is killed
+by the link's watchdog. One that is only slow stays, and `problem` says so.
 With `may_idle`, a supervisor that has had no task for a while is ended to free its memory; the next request starts one.
 Everything runs on the event loop on which the keeper was created; `here` transfers calls from other loops to it.
 """
@@ -41,7 +41,7 @@ T = TypeVar("T")
 REQUEST_S = 45.0
 #: seconds in which a new supervisor must start and answer.
 CONNECT_S = 15.0
-#: seconds between two checks of the watchdog, and seconds that it waits for the answer.
+#: seconds between two checks for a slow supervisor, and seconds that each waits for the answer.
 WATCH_S = 5.0
 WATCH_ANSWER_S = 10.0
 #: seconds between two sweeps, which reap ended supervisors and dead processes of adopted tasks.
@@ -139,6 +139,8 @@ class Keeper:
             raise SupervisorUnavailable(
                 f"cannot start the supervisor for {self.directory}: {error}"
             ) from error
+        if self._may_start:
+            link.watch()
         try:
             await self._greet(link)
         except BaseException:
@@ -227,7 +229,7 @@ class Keeper:
             self.logger.info("supervisor of %s is there (pid %d)", self.directory, self.pid)
 
     async def _serve(self, link: Link) -> bool:
-        """Serve one connection until it ends: reports of reaped tasks, sweeps, the watchdog. True if it was idle."""
+        """Serve one connection until it ends: reports of reaped tasks, sweeps, checks. True if it was idle."""
         asked_s = time.monotonic()
         link.on_close = self._reports.set
         while not link.closed.is_set():

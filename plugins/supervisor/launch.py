@@ -1,23 +1,17 @@
-"""Starts a supervisor and connects to it. Used by the agent; without asyncio.
-
-The new process gets its own session and inherits no file descriptors, so that it survives the agent. Its environment
-contains only what Python needs to find this package, because the agent's environment must never get into tasks.
-"""
+"""Starts a supervisor and connects to it. Used by the agent."""
 
 from __future__ import annotations
 
 import os
 import signal
 import socket
-import subprocess
 from pathlib import Path
 
-import plugins
-from plugins.python_command import python_command
+from plugins.helpers.kinds import SUPERVISOR
+from plugins.helpers.spawn import spawn_detached
 from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.protocol import LOCK_NAME, LOG_NAME, SOCKET_NAME
 
-_LOG_MAX_BYTES = 1024 * 1024
 TOO_OLD = (
     "the supervisor (pid %d) is of an older version, and cannot be replaced while tasks run under it; run "
     "`encamp node drain -self -enable`, then restart the agent"
@@ -30,31 +24,8 @@ def spawn(directory: Path) -> int:
     If another supervisor uses the directory, the new one ends at once with status 75. Raises: OSError.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    log = directory / LOG_NAME
-    if log.exists() and log.stat().st_size > _LOG_MAX_BYTES:
-        log.replace(log.with_suffix(".log.old"))
-    argv = python_command("plugins.supervisor", "--dir", str(directory), site_packages=False)
-    env = {
-        "PATH": os.environ.get("PATH", os.defpath),
-        "PYTHONPATH": str(Path(plugins.__file__).parent.parent),
-        "PYTHONUTF8": "1",
-        "PYTHONDONTWRITEBYTECODE": "1",
-    }
-    errors = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
-    try:
-        # not posix_spawn, which cannot start a session in some builds of Python
-        process = subprocess.Popen(
-            argv,
-            env=env,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=errors,
-            start_new_session=True,
-        )
-    finally:
-        os.close(errors)
-    process.returncode = 0  # keeps `subprocess` from reaping it, and from warning that it still runs
-    return process.pid
+    env = {"PATH": os.environ.get("PATH", os.defpath), "PYTHONUTF8": "1", "PYTHONDONTWRITEBYTECODE": "1"}
+    return spawn_detached(SUPERVISOR, "--dir", str(directory), log=directory / LOG_NAME, env=env)
 
 
 def connect(directory: Path) -> socket.socket:

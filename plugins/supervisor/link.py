@@ -10,9 +10,12 @@ import asyncio
 import os
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from plugins.common import DriverError, TaskNotFound
+from plugins.helpers.kinds import SUPERVISOR
+from plugins.helpers.watchdog import Watchdog, peer_pid
 from plugins.supervisor import protocol
 from plugins.supervisor.types import StartFailed
 
@@ -45,6 +48,15 @@ class Link:
         #: called once, when the link ends.
         self.on_close: Callable[[], None] = lambda: None
         self._loop.add_reader(sock.fileno(), self._on_readable)
+        self._watchdog: Watchdog | None = None
+
+    def watch(self) -> None:
+        """Kill the supervisor if it hangs, which ends this link. Its tasks continue."""
+        self._watchdog = Watchdog(SUPERVISOR, peer_pid(self._sock), self._ping)
+
+    async def _ping(self) -> None:
+        with suppress(LinkLost, Failure):
+            await self.request("hello")[1]
 
     def request(
         self, op: str, fds: list[int] | None = None, **fields: Any
@@ -109,6 +121,8 @@ class Link:
             self._take(message)
 
     def _take(self, message: dict[str, Any]) -> None:
+        if self._watchdog is not None:
+            self._watchdog.note_response()
         if "event" in message:
             self._on_event(message)
             return
@@ -127,6 +141,8 @@ class Link:
         if self.closed.is_set():
             return
         self.closed.set()
+        if self._watchdog is not None:
+            self._watchdog.close()
         self.on_close()
         self._loop.remove_reader(self._sock.fileno())
         self._loop.remove_writer(self._sock.fileno())

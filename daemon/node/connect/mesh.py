@@ -48,6 +48,7 @@ from daemon.node.runner.taskconfig import Placed
 from daemon.node.templates.watcher import Key, Reader, Watcher
 from daemon.proxy.table import Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
+from plugins.helpers.kinds import PROXY
 from plugins.loops import note_failure, note_success
 from plugins.private import replace_private_file
 
@@ -57,7 +58,7 @@ log = logging.getLogger("encamp.connect")
 READY_S = 15.0
 _SIGN_S = 10.0
 _RETRY_MAX_S = 15.0
-#: the longest time between two looks at the clock, which may jump, and at the proxy, which may hang.
+#: the longest time between two looks at the clock, which may jump, and at listeners that the proxy could not open.
 _RECHECK_S = 60.0
 _STORE_AGAIN_S = 2.0
 _PING_S = 5.0
@@ -70,7 +71,7 @@ _EFFECTS = {
 
 
 def proxy_process(directory: Path) -> DetachedProcess[Table, Report]:
-    return DetachedProcess(directory, "daemon.proxy", "the proxy", Table, Report)
+    return DetachedProcess(directory, PROXY, Table, Report)
 
 
 def _stored_streaks(path: Path) -> dict[str, Streak]:

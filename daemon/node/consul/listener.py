@@ -20,7 +20,8 @@ from daemon.model.consul import LocalAgent
 from daemon.node.consul.clients import Containers
 from daemon.node.consul.feed import ApiSetup, Update, framed
 from daemon.node.network.sockets import bound
-from plugins.python_command import python_command
+from plugins.helpers.kinds import CONSUL_API
+from plugins.helpers.spawn import attached
 
 log = logging.getLogger("encamp.consul")
 
@@ -30,7 +31,7 @@ class ApiListener:
 
     def __init__(self, catalog: Callable[[], AsyncIterator[CatalogResponse]]) -> None:
         self._catalog = catalog
-        self._activation = Activation("the process of Consul's API", log)
+        self._activation = Activation(CONSUL_API.name, log)
         self._containers = Containers()
         #: notified when the sockets or the containers have changed.
         self._changed = Signal()
@@ -60,23 +61,15 @@ class ApiListener:
     async def _serve(self, agent: LocalAgent) -> int | None:
         """Run one process. Returns its exit code; None: it was ended because it lacks a new socket."""
         numbers = self._activation.descriptors()
-        process = await asyncio.create_subprocess_exec(
-            *python_command("daemon.consul"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
-        )
-        pipe = process.stdin
-        assert pipe is not None
-        try:
+        async with attached(CONSUL_API, numbers) as process:
+            pipe = process.stdin
+            assert pipe is not None
             pipe.write(framed(ApiSetup(agent=agent, sockets=numbers, containers=self._containers)))
             async with Scope("consul api") as scope:
                 parts = (process.wait(), self._send_catalog(pipe), self._send_containers(pipe, len(numbers)))
                 tasks = [scope.spawn(each, "process") for each in parts]
                 await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            pipe.close()
-            with suppress(ProcessLookupError):
-                process.kill()
-            code = await process.wait()
-        return code if len(numbers) == len(self._activation.descriptors()) else None
+        return process.returncode if len(numbers) == len(self._activation.descriptors()) else None
 
     async def _send_catalog(self, pipe: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):

@@ -8,16 +8,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import signal
 import socket
-import subprocess
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import psutil
 
-import daemon
 from daemon.aio.threads import in_thread
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
@@ -26,7 +25,11 @@ from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
 from daemon.node.dns.snapshot import SOCKET, SOCKETS_MAX, Snapshot, resume, take
-from plugins.python_command import python_command
+from plugins.helpers.kinds import DNS_STANDBY
+from plugins.helpers.pings import Pings
+from plugins.helpers.spawn import spawn_detached
+from plugins.helpers.watchdog import Watchdog
+from plugins.syscalls import P_PIDFD, pidfd_open, pidfd_send_signal
 
 if TYPE_CHECKING:
     from daemon.node.runner.alloc_runner import AllocRunner
@@ -42,6 +45,47 @@ _RESTORE_S = 60.0
 _RETRY_S = 30.0
 
 
+class _Process:
+    """A standby that this agent has started. `feed` takes its snapshots."""
+
+    def __init__(self, path: Path, fds: tuple[int, ...]) -> None:
+        self.feed, theirs = socket.socketpair()
+        with theirs, ExitStack() as owned:
+            owned.enter_context(self.feed)
+            self.pings = owned.enter_context(closing(Pings()))
+            pid = spawn_detached(
+                DNS_STANDBY,
+                str(path),
+                *map(str, fds),
+                log=path.with_name(_LOG),
+                env=self.pings.env,
+                stdin=theirs.fileno(),
+                pass_fds=(*fds, self.pings.fd),
+            )
+            self._pidfd = pidfd_open(pid)
+            owned.callback(os.close, self._pidfd)
+            owned.enter_context(closing(Watchdog(DNS_STANDBY, pid, self.pings.ping)))
+            self._owned = owned.pop_all()
+        self.feed.setblocking(False)
+
+    @property
+    def has_ended(self) -> bool:
+        try:
+            return os.waitid(P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG) is not None
+        except ChildProcessError:
+            return True
+
+    def kill(self) -> None:
+        with suppress(ProcessLookupError, ChildProcessError):
+            pidfd_send_signal(self._pidfd, signal.SIGKILL)
+            os.waitid(P_PIDFD, self._pidfd, os.WEXITED)
+        self.release()
+
+    def release(self) -> None:
+        """Leave it running, so that it answers from now on."""
+        self._owned.close()
+
+
 class Standby:
     """Owns the node's name server. `take_over` comes before ports are opened, `run` after the restore."""
 
@@ -55,7 +99,7 @@ class Standby:
         self._lookup, self._aliases = lookup, Aliases(runners, lookup)
         self.names = Responder(lookup, self._aliases)
         self._runners = runners
-        self._process: tuple[subprocess.Popen[bytes], socket.socket] | None = None
+        self._process: _Process | None = None
         #: what the process has: its listeners, and its snapshot; None while one is being sent.
         self._listeners: tuple[object, ...] = ()
         self._sent: Snapshot | None = None
@@ -128,11 +172,7 @@ class Standby:
         """Start a process if none has the current sockets, and send it what has changed. False: that has failed."""
         snapshot, fds = take(self.names, self._lookup, self._aliases)
         listeners = tuple(self.names.listeners.values())
-        if (
-            self._sent is None
-            or listeners != self._listeners
-            or (self._process and self._process[0].poll() is not None)
-        ):
+        if self._sent is None or listeners != self._listeners or (self._process and self._process.has_ended):
             self._end()
         try:
             if fds and snapshot != self._sent:
@@ -140,9 +180,11 @@ class Standby:
                 self._listeners, self._sent, data = listeners, None, encode(snapshot)
                 async with asyncio.timeout(_READ_S):
                     await asyncio.get_running_loop().sock_sendall(
-                        self._process[1], len(data).to_bytes(4) + data
+                        self._process.feed, len(data).to_bytes(4) + data
                     )
                 self._sent = snapshot
+            if self._process is not None:
+                self._process.pings.send()  # without these, it takes this agent for hung
         except OSError as error:
             log.warning(
                 "names will not resolve while the agent restarts, because its standby has failed: %r", error
@@ -151,38 +193,19 @@ class Standby:
             return False
         return True
 
-    def _spawn(self, fds: tuple[int, ...]) -> tuple[subprocess.Popen[bytes], socket.socket]:
+    def _spawn(self, fds: tuple[int, ...]) -> _Process:
         path = self._directory / SOCKET
         path.unlink(missing_ok=True)
-        ours, theirs = socket.socketpair()
-        with theirs, socket.socket(socket.AF_UNIX) as control, ExitStack() as failing:
-            failing.enter_context(ours)
+        with socket.socket(socket.AF_UNIX) as control:
             with self._address() as address:
                 control.bind(address)
             path.chmod(0o600)
             control.listen()
-            numbers = (control.fileno(), *fds)
-            with (self._directory / _LOG).open("wb") as errors:
-                # none of the agent's environment, which may have secrets; a session of its own, to outlive the agent
-                process = subprocess.Popen(
-                    python_command("daemon.node.dns", str(path), *map(str, numbers)),
-                    env={"PYTHONPATH": str(Path(daemon.__file__).parent.parent)},
-                    cwd="/",
-                    stdin=theirs.fileno(),
-                    stdout=errors,
-                    stderr=errors,
-                    pass_fds=numbers,
-                    start_new_session=True,
-                )
-            failing.pop_all()
-        ours.setblocking(False)
-        return process, ours
+            return _Process(path, (control.fileno(), *fds))
 
     def _end(self) -> None:
         if self._process is not None:
-            self._process[0].kill()
-            self._process[0].wait()
-            self._process[1].close()
+            self._process.kill()
         self._process = self._sent = None
 
     async def close(self) -> None:
@@ -196,8 +219,7 @@ class Standby:
         ):
             await self._update()
             if self._process is not None:
-                self._process[0].returncode = 0  # keeps `subprocess` from warning that it still runs
-                self._process[1].close()
+                self._process.release()
                 self._process = None
         self._end()
         await self.names.close()
@@ -206,7 +228,7 @@ class Standby:
 def _kill_standby_at(path: Path) -> None:
     """Free the ports of a standby that hangs. Blocking."""
     for process in psutil.process_iter(["cmdline"]):
-        if {"daemon.node.dns", str(path)} <= set(process.info["cmdline"] or ()):
+        if {DNS_STANDBY.module, str(path)} <= set(process.info["cmdline"] or ()):
             with suppress(psutil.Error):
                 process.kill()
                 process.wait(1)
