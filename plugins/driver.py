@@ -146,6 +146,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
         that isolates its tasks has to add the nodes and the mounts.
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
+    has_run: for a task with an `image`: this version of the job has run before, so the start is no update.
     """
 
     id: str
@@ -171,6 +172,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     host_name_servers: tuple[str, ...] = ()
     engine_name_servers: tuple[str, ...] = ()
     restricted: bool = False
+    has_run: bool = False
 
     @property
     def network_namespace(self) -> str:

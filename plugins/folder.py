@@ -133,10 +133,16 @@ class Folder:
         return fd
 
     def write(
-        self, name: str, data: bytes, mode: int = 0o644, *, owner: tuple[int, int] | None = None
+        self,
+        name: str,
+        data: bytes,
+        mode: int = 0o644,
+        *,
+        owner: tuple[int, int] | None = None,
+        sync: bool = False,
     ) -> None:
         """Write a complete new file and put it in place of the old one. Raises: OSError, also when the name is a
-        directory."""
+        directory. `sync`: it survives a power loss."""
         fresh = f".new-{os.urandom(8).hex()}"
         with open(self.create(fresh, mode), "wb") as file:
             try:
@@ -144,7 +150,11 @@ class Folder:
                     os.fchown(file.fileno(), *owner)
                 file.write(data)
                 file.flush()
+                if sync:
+                    os.fsync(file.fileno())
                 os.rename(fresh, name, src_dir_fd=self.fd, dst_dir_fd=self.fd)
+                if sync:
+                    os.fsync(self.fd)
             except BaseException:
                 with suppress(FileNotFoundError):
                     os.unlink(fresh, dir_fd=self.fd)

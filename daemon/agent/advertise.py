@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import socket
 
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.model.addresses import host_port
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import InvalidInput, Unavailable
 
 #: documentation addresses (RFC 5737, RFC 3849). The probe only looks up the route to them and sends nothing.
 _FAR = {socket.AF_INET: "192.0.2.1", socket.AF_INET6: "2001:db8::1"}
@@ -25,6 +26,26 @@ def advertised(config: AgentConfig, service: str, port: int) -> str:
         host = host or split(config.advertise.rpc)[0]
     host = host or _own_address(config.listens_on(service), service)
     return host_port(host, said or port)
+
+
+def check_addresses(config: AgentConfig) -> None:
+    """Raises Unavailable if a server should listen at an address that this machine does not have."""
+    for service in ("rpc", "raft") if config.serves_tcp else ():
+        if is_missing(address := config.listens_on(service)):
+            raise Unavailable(
+                f"this machine does not have the address {address}, at which this server listens. If its address has "
+                "changed, run `sudo encamp cluster set-address` here"
+            )
+
+
+def is_missing(address: str) -> bool:
+    """Whether this machine cannot listen at an IP address."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+            probe.bind((address, 0))
+    except OSError as error:
+        return error.errno == errno.EADDRNOTAVAIL
+    return False
 
 
 def _own_address(bind_addr: str, service: str) -> str:

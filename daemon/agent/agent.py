@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from daemon.agent.advertise import advertised
+from daemon.agent.advertise import advertised, check_addresses
 from daemon.agent.diagnosis import NodeDiagnosis, ServerDiagnosis
 from daemon.agent.endpoints import AgentEndpoints, NodeMonitor
 from daemon.agent.http_listener import HttpListener
@@ -133,6 +133,8 @@ class Agent:
         )
         if self.config.server.enabled:
             await self._start_server()
+            # at once, because the silence of other nodes counts while this agent's own node starts
+            await self._listen_on_tcp()
         else:
             await self._connect()
         port = self._client if self._client is not None else LocalServer(self._dispatcher)
@@ -169,6 +171,7 @@ class Agent:
         from daemon.agent.cluster import open_ports
         from daemon.server.server import Server
 
+        check_addresses(self.config)
         cluster, ports, self._sockets = await open_ports(self.config, self._keys, self.data_dir)
         config = msgspec.structs.replace(server_config(self.config, self.data_dir), cluster=cluster)
         ports = dataclasses.replace(ports, wrapping_keys=wrapping_keys(self._keys, self.data_dir))
@@ -238,6 +241,7 @@ class Agent:
                 serve_api=self._http.channel.add if self.config.http.enabled else None,
             )
             await self._node.start()
+        self._dispatcher.add(self._node.shutdown)
         endpoints = (
             self._node.endpoints,
             self._node.volume_endpoints,
@@ -262,8 +266,10 @@ class Agent:
                 self._name.path,
                 own,
             )
-        self.address = f"ipc://{own}"
-        if self._server is not None and self.config.serves_tcp:
+        self.address = self.address or f"ipc://{own}"
+
+    async def _listen_on_tcp(self) -> None:
+        if self.config.serves_tcp:
             self.address = await self._bind(
                 parse_address(host_port(self.config.listens_on("rpc"), self.config.ports.rpc))
             )

@@ -172,7 +172,7 @@ class OwnKey(msgspec.Struct, frozen=True):
 
 
 class Servers(msgspec.Struct, frozen=True):
-    """Only other servers may call it."""
+    """Only other servers may call it, and whoever may open the agent's ipc socket."""
 
     of: Target | None = None
 

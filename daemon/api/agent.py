@@ -2,7 +2,7 @@
 
 from typing import Any, ClassVar
 
-from daemon.api.access import Filtered, InCluster, Target
+from daemon.api.access import Filtered, InCluster, Servers, Target
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
@@ -86,6 +86,20 @@ class AgentHealthResponse(Answer, frozen=True, kw_only=True):
     has_leader: bool = False
 
 
+class SuspendRequest(Query, frozen=True, kw_only=True):
+    """Stop all tasks of this agent's node, without the servers, until the agent restarts or this is undone."""
+
+    undo: bool = False
+
+
+class SuspendResponse(Answer, frozen=True, kw_only=True):
+    """`is_over`: all allocations have stopped or have had their time. `running`: those that have not stopped."""
+
+    was_suspended: bool = False
+    is_over: bool = False
+    running: int = 0
+
+
 class LeaderResponse(Answer, frozen=True, kw_only=True):
     """Address of the leader, "" when there is none, and those of all servers of the region."""
 
@@ -113,6 +127,9 @@ AGENT_METRICS = Operation(
     needs=InCluster("metrics:read"), http="GET /v1/metrics")
 AGENT_STACKS = Operation(
     "Agent.Stacks", Query, AgentStacksResponse, Kind.READ, needs=InCluster("agent:debug"), http=None, served_by="agent")
+AGENT_SUSPEND = Operation(
+    "Agent.SuspendTasks", SuspendRequest, SuspendResponse, Kind.IDEMPOTENT, served_by="agent",
+    needs=Servers(), http=None)
 EVENT_STREAM = Operation(
     "Event.Stream", EventStreamRequest, Empty, Kind.LOCAL_READ, is_stream=True,
     needs=Filtered("read-job"), http=None)

@@ -154,6 +154,8 @@ class IngressWatchResponse(Answer, frozen=True, kw_only=True):
     pools_version: str = ""
     config: IngressConfig | None = None
     pools: dict[str, tuple[Upstream, ...]] | None = None
+    #: those of the pools that have only suspected instances.
+    suspected: tuple[str, ...] = ()
 
 
 _MANAGE = InCluster("cluster:manage")

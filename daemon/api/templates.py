@@ -44,11 +44,13 @@ class Want(Wire, frozen=True, kw_only=True):
 class Found(Wire, frozen=True, kw_only=True):
     """What is there now. `at`: the position of the want in the request."""
 
-    newer: ClassVar[dict[str, int]] = {"shared_with": 3}
+    newer: ClassVar[dict[str, int]] = {"shared_with": 3, "suspects": 5}
 
     at: int
     index: int
     instances: tuple[ServiceInstance, ...] = ()
+    #: for the mesh: what to try if none of the instances is usable.
+    suspects: tuple[ServiceInstance, ...] = ()
     tags: dict[str, tuple[str, ...]] = {}
     members: tuple[CatalogMember, ...] = ()
     variables: tuple[Variable, ...] = ()
@@ -62,6 +64,7 @@ class SourcesRequest(Query, frozen=True, kw_only=True):
     """Ask for what has changed of these. The query blocks until something has.
 
     `state_index`: of the servers' state that the node knows of. A server waits until it knows as much.
+    `allow_stale`: a server without a leader may respond, for allocations that have run on the node before.
     """
 
     node_id: str
@@ -77,7 +80,7 @@ class SourcesResponse(Answer, frozen=True, kw_only=True):
 
 
 class TokensRequest(Query, frozen=True, kw_only=True):
-    """Ask for new tokens for the identities of a task. `state_index`: as in `SourcesRequest`."""
+    """Ask for new tokens for the identities of a task. `state_index`, `allow_stale`: as in `SourcesRequest`."""
 
     newer: ClassVar[dict[str, int]] = {"for_vault": 3}
 

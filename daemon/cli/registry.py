@@ -38,6 +38,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("cluster", "", "Set up a cluster, add machines and users, and check its health."),
     Entry("cluster init", "cluster_setup:init", "Make this machine the first server of a secure cluster."),
     Entry("cluster join", "cluster_setup:join", "Add this machine to a cluster, with a join token."),
+    Entry("cluster set-address", "cluster_address:set_address", "Follow the new address of a server."),
     Entry("cluster token", "cluster_access:token", "Create, list or revoke join tokens."),
     Entry("cluster invite", "cluster_access:invite", "Give a user access over HTTPS."),
     Entry("cluster ca", "cluster_access:ca", "Print the CA certificate of the cluster's HTTPS."),

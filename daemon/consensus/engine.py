@@ -39,6 +39,8 @@ _log = logging.getLogger("encamp.log")
 COMPLAIN_S = 30.0
 #: how many times longer a tick is for a server that leads alone.
 QUIET_TICKS = 5
+#: between two writes of the commit index, each of which costs a sync.
+_STORE_COMMIT_S = 0.5
 
 
 class Engine:
@@ -119,6 +121,16 @@ class Engine:
         self._scope.spawn(self.disk.run(), "disk")
         self._scope.spawn(self.applier.run(), "applier")
         self._scope.spawn(self._tick(), "ticks")
+        self._scope.spawn(self._store_commits(), "commit index")
+
+    async def _store_commits(self) -> None:
+        while self.fault is None:
+            if self.is_alone:
+                # it needs no other server to learn what is committed
+                await self.changed.wait_past(self.changed.value)
+                continue
+            await self.disk.note_committed(self.applier.state.log_index, self.applier.term)
+            await asyncio.sleep(_STORE_COMMIT_S)
 
     async def finish(self) -> None:
         """Transfer the leadership to another server; if there is none, write all proposals."""

@@ -128,8 +128,13 @@ class Log:
 
         That is not the case directly after a start.
         """
-        core = self.membership.engine.core if self.membership.engine is not None else None
-        return core is not None and bool(core.leader) and 0 < core.commit_index <= self.state.log_index
+        return bool(self.leader) and self.has_applied_committed
+
+    @property
+    def has_applied_committed(self) -> bool:
+        """Whether the state contains everything that this server knows to be committed, with or without a leader."""
+        engine = self.membership.engine
+        return engine is not None and 0 < engine.core.commit_index <= self.state.log_index
 
     @property
     def has_replayed(self) -> bool:

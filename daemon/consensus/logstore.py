@@ -80,6 +80,15 @@ class LogStore(Protocol):
         """The hard state that was last written."""
         ...
 
+    @property
+    def commit_index(self) -> int:
+        """An index up to which the stored entries are committed. Later ones may be, too."""
+        ...
+
+    def note_committed(self, index: int) -> None:
+        """Raise `commit_index` durably, if the disk allows it."""
+        ...
+
     def open(self) -> None:
         """Read and check all data.
 

@@ -171,6 +171,7 @@ class Membership:
             mark=restored.mark,
             members=read_members(membership.members) if membership.members else Members(),
             members_index=membership.index,
+            commit_index=store.commit_index,
             options=self._options.raft,
         )
         restored.entries.clear()

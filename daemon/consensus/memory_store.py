@@ -31,6 +31,7 @@ class MemoryStore:
         self.cluster_id = ""
         self.first_index = 1
         self.last_index = 0
+        self.commit_index = 0
         self.hard_state = HardState()
         self._entries: list[tuple[Entry, int]] = []
         self._compacted_term = 0
@@ -41,6 +42,9 @@ class MemoryStore:
         for entry, checksum in self._entries:
             if entry_checksum(entry) != checksum:
                 raise StoreCorrupt(f"memory: entry {entry.index} is damaged", index=entry.index)
+
+    def note_committed(self, index: int) -> None:
+        self.commit_index = index
 
     def term(self, index: int) -> int:
         if index == self.first_index - 1:

@@ -66,6 +66,8 @@ class SqliteStore:
         self._compacted_term = 0
         self._snapshots = SnapshotFiles(directory)
         self._mark = SyncedMark(directory / "log.synced")
+        self._committed = SyncedMark(directory / "log.committed")
+        self.commit_index = 0
         self._reserve = Reserve(directory)
         self._connection: sqlite3.Connection | None = None
         self._unfolded_bytes = 0
@@ -88,6 +90,11 @@ class SqliteStore:
             with self._reserve.released():
                 self._open()
         self._reserve.fill()
+        # without this file, the server learns from a leader what is committed
+        with suppress(OSError):
+            is_ours = self._committed.open() and self._committed.store_id == self._mark.store_id
+            if is_ours and self._committed.index <= self.last_index:
+                self.commit_index = self._committed.index
 
     def _open(self) -> None:
         is_new = not self.database.exists()
@@ -248,6 +255,16 @@ class SqliteStore:
         if self._unfolded_bytes >= CHECKPOINT_BYTES:
             self._checkpoint()
 
+    def note_committed(self, index: int) -> None:
+        """It has a file of its own, which older versions ignore."""
+        with suppress(OSError):  # the next append reports what is wrong with the disk
+            if self.commit_index:
+                self._committed.write(index, sync=True)
+            else:
+                self._committed.close()
+                self._committed.create(self._mark.store_id, index)
+            self.commit_index = index
+
     def compact(self, through_index: int) -> None:
         """Delete the entries up to this one."""
         db = self._db()
@@ -359,6 +376,7 @@ class SqliteStore:
     def close(self) -> None:
         """Close the files. Acknowledged data is durable even without this."""
         self._mark.close()
+        self._committed.close()
         if self._connection is not None:
             with suppress(sqlite3.Error):
                 self._connection.close()

@@ -74,6 +74,17 @@ class Disk:
             else:
                 self._owner.on_written(batch)
 
+    async def note_committed(self, index: int, term: int) -> None:
+        """Store that an entry is committed, so that a start without a leader can apply it."""
+
+        def write() -> None:
+            # a quorum may have it before this disk does
+            if self._store.term(index) == term:
+                self._store.note_committed(index)
+
+        if index > self._store.commit_index:
+            await self._in_writer(write)
+
     def _take(self) -> list[Ready]:
         """The Readys that share the next sync. A snapshot always starts a new one."""
         batch = [self._waiting.popleft()]

@@ -12,6 +12,8 @@ PLUGIN_PROBLEM = "unique.plugin.problem."
 DISK_PROBLEM = "unique.storage.problem"
 #: the attributes by which it says that clients cannot reach some of its allocations.
 LOST_ADDRESSES, MESH_PROBLEM = "unique.network.lost-addresses", "unique.mesh.problem"
+#: a list of `LOST=NEW`, with commas.
+MOVED_ADDRESSES = "unique.network.moved-addresses"
 #: a list of `failing_upstream`, with commas.
 MESH_FAILING = "unique.mesh.failing"
 #: why other machines cannot reach the ports that are mapped to the bridge.

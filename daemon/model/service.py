@@ -12,6 +12,8 @@ from daemon.model.route import Route
 #: address modes that mean an address in the allocation's own network.
 ALLOC_MODES = ("alloc", "alloc_ipv6")
 _DIGITS_MAX = 18
+#: the feature level from which on suspected instances are a last resort.
+SUSPECTS_SINCE = 5
 
 
 class CheckRestart(Wire, frozen=True, kw_only=True):
@@ -153,8 +155,16 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     is_alias: bool = False
     #: set by the servers: when its checks last began to pass; 0: not since its task started, or before level 5.
     pass_time_ns: int = 0
+    #: it is not usable, but may work: its checks have only timed out, or it was lost with its node. Nodes report this
+    #: during an upgrade too, so the field has no feature level, and the leader drops it until `SUSPECTS_SINCE`.
+    is_suspected: bool = False
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def may_work(self) -> bool:
+        """Whether the mesh and routes try it if they have no other."""
+        return self.is_usable or self.is_suspected
 
     @property
     def is_usable(self) -> bool:

@@ -1,20 +1,56 @@
 """Tells the servers when the ports of allocations are at an address that the machine no longer has.
 
-Their script checks may still pass, but no client can reach them.
+Theory: their script checks may still pass, but no client can reach them. If another address has taken its place, the
+servers move the ports there. The node remembers what each address was for, because the change may come with a boot.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable
+import sqlite3
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.addresses import is_loopback
-from daemon.model.node import LOST_ADDRESSES, Node
+from daemon.model.addresses import is_loopback, parse_ip
+from daemon.model.errors import Unavailable
+from daemon.model.node import LOST_ADDRESSES, MOVED_ADDRESSES, Node, NodeResources
+from daemon.node.config import NodeConfig
+from daemon.node.fingerprint import Fingerprints
 from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.store import NodeStore
 
-_CHECK_S = 5.0
+_CHECK_S = 2.0
+
+#: address -> each of its uses, which are `interface NAME` for the node's own address, and `host_network NAME`.
+Uses = dict[str, list[str]]
+
+
+def uses_of(resources: NodeResources) -> Uses:
+    """The addresses that new ports can get. Pure."""
+    uses = {own.ip: [f"interface {own.device}"] for own in resources.networks[:1]}
+    for name, network in resources.host_networks.items():
+        uses.setdefault(network.addresses[0], []).append(f"host_network {name}")
+    return uses
+
+
+def successor(lost: str, before: Mapping[str, list[str]], now: Mapping[str, list[str]]) -> str:
+    """The address that has all uses of a lost one; "" if there is none. Pure.
+
+    While an interface is down, the node's own address may be that of another one. Ports must not move there, and never
+    from a private address to a public one.
+    """
+    old = parse_ip(lost)
+    if old is None or lost not in before:
+        return ""
+    for address, uses in now.items():
+        new = parse_ip(address)
+        if new is None or new.version != old.version or new.is_link_local:
+            continue
+        if set(before[lost]) <= set(uses) and (old.is_global or not new.is_global):
+            return address
+    return ""
 
 
 class LostAddresses:
@@ -22,31 +58,46 @@ class LostAddresses:
 
     def __init__(
         self,
-        present: Callable[[], Collection[str]],
+        config: NodeConfig,
+        probes: Fingerprints,
+        store: NodeStore,
         runners: Callable[[], Iterable[AllocRunner]],
         on_change: Callable[[], None],
     ) -> None:
-        self._present = present
+        self._config = config
+        self._probes = probes
+        self._store = store
         self._runners = runners
         self._on_change = on_change
-        self._lost = ""
+        self._attributes: dict[str, str] = {}
 
     async def run(self) -> None:
         """Compare for ever."""
+        known = stored = await self._store.load_addresses()
         while True:
+            living = (runner for runner in self._runners() if not runner.done.is_set())
+            used = {address for runner in living for address in runner.placed.addresses}
+            current = uses_of(self._probes.resources(self._config))
+            known = {address: uses for address, uses in known.items() if address in used} | current
+            self._compare(used, known, current)
+            if known != stored:
+                with suppress(sqlite3.Error, Unavailable):  # the next pass tries again
+                    await self._store.put_addresses(known)
+                    stored = known
             await asyncio.sleep(_CHECK_S)
-            allocs = (runner.placed.alloc for runner in self._runners() if not runner.done.is_set())
-            used = {port.host_ip for alloc in allocs for port in alloc.allocated_resources.shared.ports}
-            present = self._present()
-            lost = ",".join(sorted(filter(_is_specific, used.difference(present)))) if present else ""
-            if lost != self._lost:
-                self._lost = lost
-                self._on_change()
+
+    def _compare(self, used: set[str], known: Uses, current: Uses) -> None:
+        present = self._probes.addresses()
+        lost = sorted(filter(_is_specific, used - present)) if present else []
+        moved = [f"{old}={new}" for old in lost if (new := successor(old, known, current))]
+        lists = {LOST_ADDRESSES: lost, MOVED_ADDRESSES: moved}
+        attributes = {name: ",".join(items) for name, items in lists.items() if items}
+        if attributes != self._attributes:
+            self._attributes = attributes
+            self._on_change()
 
     def advertise(self, node: Node) -> Node:
-        return (
-            replace(node, attributes=node.attributes | {LOST_ADDRESSES: self._lost}) if self._lost else node
-        )
+        return replace(node, attributes=node.attributes | self._attributes) if self._attributes else node
 
 
 def _is_specific(address: str) -> bool:

@@ -3,7 +3,8 @@
 Theory: `start` works in a fixed order: lock, identity, state, drivers, probes. Then it resumes every allocation in the
 local state, before it asks any server. So a node that starts without a connection runs what it ran last. After that the
 loops start: registration and heartbeats, watch (what to run), reports, collection, driver health, probes. `stop`
-undoes all this in the opposite order. It leaves tasks running unless the caller tells it to end them.
+undoes all this in the opposite order. It leaves tasks running unless the caller tells it to end them, or the
+machine shuts down.
 
 Not here: what becomes of each allocation (allocations.py), the list of servers (ServerPort), the parsing of the
 configuration, the process itself.
@@ -59,6 +60,7 @@ from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.serve.volumes import VolumeEndpoints
 from daemon.node.servers import KnownServers
+from daemon.node.shutdown import Shutdown
 from daemon.node.templates.watcher import Watcher
 from daemon.node.usage.load import LoadReporter
 from daemon.node.usage.recorder import UsageRecorder
@@ -145,6 +147,7 @@ class NodeAgent:
             traffic=self.traffic,
             exec_disabled=config.client.disable_remote_exec,
         )
+        self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
         self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
         self.usage = UsageRecorder(self._machine.usage, lambda: self._probes.resources(config))
 
@@ -228,6 +231,7 @@ class NodeAgent:
             ("reports", self._reporter.run),
             ("watch", self._run_watch),
             ("templates", self._watcher.run),
+            ("index of templates", partial(self._watcher.save, self._store)),
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
             ("disk space", self._space.run),
@@ -255,7 +259,9 @@ class NodeAgent:
             self.runners.values, lambda: self._heartbeat.silent_s, heard=self.ready, machine=self._machine
         )
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
-        self._addresses = LostAddresses(self._probes.addresses, self.runners.values, self._heartbeat.changed)
+        self._addresses = LostAddresses(
+            config, self._probes, self._store, self.runners.values, self._heartbeat.changed
+        )
         self._load = LoadReporter(
             identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz
         )
@@ -333,6 +339,7 @@ class NodeAgent:
             random_=self._random,
             consul=lambda: self.names.consul.agent if self.names.consul else None,
             serve_api=self._serve_api,
+            has_run=self._allocations.has_run,
         )
 
     def _start_ingress(self) -> None:
@@ -373,6 +380,7 @@ class NodeAgent:
 
     async def _restore(self) -> None:
         known = await self._store.load()
+        await self._watcher.load(self._store)
         self._machine.clock.reach(max((stored.record.told_ns for stored in known), default=0))
         self._allocations.restore(known)
         # first, because tasks may need their networks to end cleanly
@@ -406,6 +414,7 @@ class NodeAgent:
         if not self.ready.is_set():
             # an older state would lack allocations that run here, and list some that have ended long ago
             self._watch.state_index = answer.index
+        self._watcher.note_heartbeat()
         if answer.report_interval_ns > 0:
             self._reporter.interval_s = answer.report_interval_ns / 1e9
         if answer.report_all:
@@ -439,14 +448,14 @@ class NodeAgent:
         self._stopped = True
         if kill_tasks and self._has_parts:
             await self._allocations.end_tasks()
-        await self._loops.close()
         has_work = self.ingress is not None or any(not each.done.is_set() for each in self.runners.values())
-        if (
-            has_work
-            and not kill_tasks
-            and not self._reporter.is_mute
-            and not await in_thread(self._machine.is_shutting_down)
-        ):
+        keeps_work = has_work and not kill_tasks and not self._reporter.is_mute
+        if keeps_work and await in_thread(self._machine.is_shutting_down):
+            await self.shutdown.stop_tasks()
+            keeps_work = False
+        await self.shutdown.close()
+        await self._loops.close()
+        if keeps_work:
             await announce_stop(self._server, self.identity)
         if self._has_parts:
             await self._allocations.close()

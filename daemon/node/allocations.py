@@ -120,6 +120,15 @@ class Allocations:
             and bool(shared_resource(old.group, [new.group]))
         )
 
+    def has_run(self, placed: Placed, task: str) -> bool:
+        """Whether this version of the job was deployed, or the task has started in it on this node."""
+
+        def version(each: Placed) -> tuple[object, ...]:
+            return each.job.key, each.job.create_index, each.job.version, each.group.name
+
+        same = (runner for runner in self.runners.values() if version(runner.placed) == version(placed))
+        return placed.job.stable or any(runner.core.tasks[task].record.state.started_at_ns for runner in same)
+
     def lives(self, alloc_id: str) -> bool:
         """Whether an allocation is on this node and has not ended."""
         return alloc_id in self.runners and not self.runners[alloc_id].done.is_set()

@@ -58,6 +58,8 @@ class Heartbeat:
         self._node = node
         self._on_answer = on_answer
         self._changed = asyncio.Event()
+        self._is_present = asyncio.Event()
+        self._is_present.set()
         self._registered: Node | None = None
         self._random = random.Random()
         self._write_ids = WriteIds(f"{self._random.getrandbits(64):016x}")
@@ -72,6 +74,13 @@ class Heartbeat:
         """The node's record may have changed: register again if it has."""
         self._changed.set()
 
+    def set_absent(self, is_absent: bool) -> None:
+        """Stop sending heartbeats, or resume."""
+        if is_absent:
+            self._is_present.clear()
+        else:
+            self._is_present.set()
+
     @property
     def silent_s(self) -> float:
         """Seconds since a server accepted a heartbeat, or since the start. The part of a heartbeat interval beyond
@@ -82,6 +91,7 @@ class Heartbeat:
         """Register and send heartbeats for ever."""
         tries = 0
         while True:
+            await self._is_present.wait()
             try:
                 answer = await self._beat()
             except EncampError as error:

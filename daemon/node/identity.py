@@ -91,8 +91,9 @@ def rebooted(directory: Path) -> bool:
     except OSError:
         before = ""
     if before != now:
-        # in place, which also works on a full disk
-        with path.open("w") as file:
+        # in place, which also works on a full disk, and without truncation, which a power loss could leave behind
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
             print(now, file=file, flush=True)
+            file.truncate()
             os.fsync(file)
     return bool(before) and bool(now) and before != now

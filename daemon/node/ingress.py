@@ -64,6 +64,7 @@ class NodeIngress:
         self.totals: dict[tuple[str, str, str], Bucket] = {}
         #: by route, with the instances that have had those requests.
         self._windows: dict[str, tuple[ErrorWindow, set[Upstream]]] = {}
+        self._suspected: set[str] = set()
 
     @property
     def _pause_s(self) -> float:
@@ -89,6 +90,7 @@ class NodeIngress:
                 log.debug("cannot read the routes: %s", error)
                 await asyncio.sleep(_RETRY_S)
                 continue
+            self._suspected = set(news.suspected)
             if news.config is not None:
                 table = replace(table, config=news.config, config_version=news.config_version)
             if news.pools is not None:
@@ -172,7 +174,7 @@ class NodeIngress:
         self._add_to_windows(report)
 
     def _add_to_windows(self, report: Report) -> None:
-        """A route without instances is known to fail, and new instances begin with a clean record."""
+        """A route without usable instances is known to fail, and new instances begin with a clean record."""
         before, self._windows = self._windows, {}
         now_s = monotonic()
         asked = set(report.asked_pools)
@@ -180,6 +182,8 @@ class NodeIngress:
         for frontend in self._table.config.frontends:
             id_ = frontend.route.id
             instances = set(self._table.pools.get(frontend.pool, ()))
+            if frontend.pool in self._suspected:
+                instances.clear()
             window, former = before.get(id_) or (ErrorWindow(), set())
             new = report.requests.get(id_, Requests())
             forwarded = new.total - report.unforwarded.get(id_, 0)

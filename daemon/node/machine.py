@@ -25,7 +25,7 @@ from daemon.node.system_state import system_state
 from daemon.node.usage.file import UsageFile
 from daemon.node.volumes.plugins import VolumePlugins
 from plugins.alloc_user import DYNAMIC_UIDS
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 
 if TYPE_CHECKING:
     from daemon.node.csi.host import CSIHost
@@ -72,7 +72,7 @@ class Machine:
 
     def refuse(self, why: str) -> None:
         """Prevent that an agent opens this directory again: its identity belongs to another machine."""
-        (self._config.state_path / "refused").write_text(why)
+        replace_private_file(self._config.state_path / "refused", why.encode(), sync=True)
 
     def is_shutting_down(self) -> bool:
         """True when systemd is shutting the machine down, which ends all tasks."""

@@ -208,6 +208,22 @@ class NodeStore:
         """Store when a server was last heard. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._set("servers", "contact", contact)
 
+    async def load_sources_index(self) -> int:
+        """The log index of the newest variable or service that this node has read."""
+        return await asyncio.to_thread(self._known, "sources", int) or 0
+
+    async def put_sources_index(self, index: int) -> None:
+        """Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._set("servers", "sources", index)
+
+    async def load_addresses(self) -> dict[str, list[str]]:
+        """The addresses of ports, each with its uses."""
+        return await asyncio.to_thread(self._known, "addresses", dict[str, list[str]]) or {}
+
+    async def put_addresses(self, uses: dict[str, list[str]]) -> None:
+        """Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._set("servers", "addresses", uses)
+
     async def load_meta(self) -> dict[str, str | None]:
         """The node's dynamic metadata; None: the key is unset."""
         return await asyncio.to_thread(self._known, "meta", dict[str, str | None]) or {}

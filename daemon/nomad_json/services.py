@@ -18,5 +18,5 @@ shape(
     ServiceInstance,
     finish=_with_status,
     never_null=("tags",),
-    hidden=("task", "meta", "status", "nomad_only", "pass_time_ns"),
+    hidden=("task", "meta", "status", "nomad_only", "pass_time_ns", "is_suspected"),
 )

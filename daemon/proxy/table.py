@@ -83,6 +83,8 @@ class Certificate(Wire, frozen=True, kw_only=True):
     index: int = 0
     #: by the wall clock.
     renew_at_ns: int = 0
+    #: 0: by an older agent.
+    issued_ns: int = 0
 
     def __repr__(self) -> str:
         """Without the key."""
@@ -94,7 +96,7 @@ class Table(Wire, frozen=True, kw_only=True):
 
     #: by allocation.
     members: dict[str, Member] = {}
-    #: the healthy instances of services.
+    #: the healthy instances of services, or else the suspected ones.
     instances: dict[str, tuple[Endpoint, ...]] = {}
     #: by identity.
     certificates: dict[str, Certificate] = {}

@@ -199,6 +199,11 @@ class Connection(Calls):
             raise Unavailable(
                 f"no agent responds at {tried}, but you have other agents running on this machine: use {found}"
             )
+        if os.path.exists("/etc/systemd/system/encamp.service"):
+            raise Unavailable(
+                f"no agent responds at {tried}, although this machine has the service: `journalctl -u encamp -n 20` "
+                "shows why, and `systemctl start encamp` starts it"
+            )
         raise Unavailable(
             f"no agent responds at {tried}: start one with `encamp agent -dev`, or name its address "
             "with -address or ENCAMP_ADDR"

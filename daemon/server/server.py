@@ -306,6 +306,7 @@ class Server:
         )
         self._leader = leader
         self._served_term.raise_to(log_.term)
+        self._grace.note(self.ports.clock.mono_s(), has_leader=True)
         await leader.start(self._grace.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
 
     def _ui_url(self, log_: Log) -> str:

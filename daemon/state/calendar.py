@@ -39,6 +39,16 @@ class Calendar(NamedTuple):
         """The time of day at that time, in ns since 1970; 0, which means never, stays 0."""
         return time_ns + self.ahead_ns(time_ns) if time_ns and self.steps else time_ns
 
+    def time_ns(self, day_ns: int) -> int:
+        """The inverse of `day_ns`. The cluster's time stood still during a gap, so all of it gives the gap's end."""
+        until_ns: int | None = None
+        for step in (*reversed(self.steps), Step(0, 0)):
+            time_ns = day_ns - step.ahead_ns
+            if time_ns >= step.from_ns:
+                break
+            until_ns = step.from_ns
+        return time_ns if until_ns is None else min(time_ns, until_ns)
+
     def since(self, from_ns: int, ahead_ns: int) -> Calendar:
         """The calendar with one more step, which replaces all later ones."""
         kept = tuple(step for step in self.steps if step.from_ns < from_ns)

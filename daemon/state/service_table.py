@@ -5,7 +5,7 @@ so that a program that follows one service is not woken by the others. These ind
 server that has just restored one takes its index for all names, which is never too low.
 
 The instances of a node that is not ready stay in the table, because its tasks may still run, but readers of the catalog
-do not get them.
+do not get them. Only the mesh and routes do, as a last resort (apply/suspects.py).
 """
 
 from __future__ import annotations
@@ -48,6 +48,8 @@ class ServiceTable:
         self._floor = 0
         #: (namespace, job id) -> the number of its allocations with a failing check.
         self._failing: Counter[tuple[str, str]] = Counter()
+        #: (namespace, job id) -> its allocations that have instances on nodes that are not ready.
+        self.silent: dict[tuple[str, str], dict[str, None]] = {}
 
     def of_alloc(self, alloc_id: str) -> Row:
         """The instances of one allocation."""
@@ -86,6 +88,13 @@ class ServiceTable:
         found = (each for spelling in spellings for each in self.registered(namespace, spelling))
         return sorted(filter(self._is_reachable, found), key=lambda each: each.id)
 
+    def suspects(self, namespace: str, name: str) -> list[ServiceInstance]:
+        """The instances of a service that may work, by id; none if readers get a usable one."""
+        found = [each for each in self.registered(namespace, name) if each.may_work]
+        if any(each.is_usable and self._is_reachable(each) for each in found):
+            return []
+        return sorted(found, key=lambda each: each.id)
+
     def failing(self, job: tuple[str, str]) -> int:
         """How many allocations of a job have a failing check."""
         return self._failing.get(job, 0)
@@ -118,6 +127,8 @@ class ServiceTable:
         """Note a new status of a node. Returns the services whose instances readers now get, or no longer get."""
         if (before.status == NodeStatus.READY) == (after.status == NodeStatus.READY):
             return set()
+        for row in self.of_node(after.id):
+            self._set_silent(row[0], is_silent=after.status != NodeStatus.READY)
         changed = {each.key for row in self.of_node(after.id) for each in row}
         self._note(changed, index)
         return changed
@@ -157,6 +168,11 @@ class ServiceTable:
             if not self._failing[job]:
                 del self._failing[job]
 
+    def _set_silent(self, instance: ServiceInstance, *, is_silent: bool) -> None:
+        job = instance.namespace, instance.job_id
+        was_silent = instance.alloc_id in self.silent.get(job, ())
+        _move(self.silent, instance.alloc_id, {job} if was_silent else set(), {job} if is_silent else set())
+
     def _store(self, alloc_id: str, row: Row) -> None:
         before = self.of_alloc(alloc_id)
         _move(self._names, alloc_id, _keys(before), _keys(row))
@@ -165,8 +181,10 @@ class ServiceTable:
         self._count_failing(before, -1)
         self._count_failing(row, 1)
         if row:
+            self._set_silent(row[0], is_silent=not self._is_reachable(row[0]))
             self.rows.put(alloc_id, row)
         else:
+            self._set_silent(before[0], is_silent=False)
             self.rows.pop(alloc_id)
 
     def _forget_names(self) -> None:

@@ -27,6 +27,7 @@ from daemon.model.node import Node
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
+from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import commands as c
@@ -36,6 +37,7 @@ from daemon.state.allocs.newest import Found, Wanted, newest
 from daemon.state.apply.draft import Draft
 from daemon.state.apply.once import apply_once
 from daemon.state.apply.rules import APPLY
+from daemon.state.apply.suspects import withdraw_dismissed
 from daemon.state.calendar import Calendar
 from daemon.state.changes import Changes
 from daemon.state.commands.base import SCHEMA
@@ -80,6 +82,8 @@ class State:
         if draft.replacement is not None:
             self._tables = draft.replacement
             return self.reset_changes()
+        if draft.tables.services.silent and draft.tables.feature_level >= SUSPECTS_SINCE:
+            withdraw_dismissed(draft)
         changes = draft.finish()
         return self.reset_changes() if draft.is_reset else changes
 

@@ -79,6 +79,7 @@ class Images:
         auth: Callable[[], Awaitable[str]],
         is_loaded: bool = False,
         may_pull: bool = True,
+        may_fall_back: bool = False,
         namespace: str = "",
         timeout_s: float,
         activity_timeout_s: float,
@@ -89,6 +90,7 @@ class Images:
         A local image is used as it is, unless its tag is `latest` (or missing) or a pull is forced. An image that was
         just loaded from a file (`is_loaded`) is always used. `auth` finds the credentials; it is called only for a
         pull. `namespace`: a restricted one, for which a local image counts only if that namespace has pulled it.
+        `may_fall_back`: a local image is also used if the registry has a temporary error.
         """
         found = await self.local_id(name)
         is_foreign = bool(namespace) and namespace not in self._readers.get(found, ())
@@ -105,9 +107,11 @@ class Images:
             except DriverError as error:
                 if not found or is_foreign:
                     raise
-                raise DriverError(
-                    f"{error.message}. {_use_local(name, force)}", recoverable=error.recoverable
-                ) from error
+                if not (may_fall_back and error.recoverable):
+                    raise DriverError(
+                        f"{error.message}. {_use_local(name, force)}", recoverable=error.recoverable
+                    ) from error
+                report(f"Using the image that is on this node, because the {error.message}")
             before, found = found, await self.local_id(name)
             if not found:
                 raise EngineError(
@@ -251,7 +255,7 @@ class Images:
 
     def _write(self, record: Path, content: dict[str, list[str]]) -> None:
         try:
-            replace_private_file(record, msgspec.json.encode(content))
+            replace_private_file(record, msgspec.json.encode(content), sync=True)
         except OSError as error:
             self.logger.warning("cannot write %s: %s", record, error)
 

@@ -107,11 +107,22 @@ class Launcher:
             await self._load(task, config.load)
         is_due = config.pull_policy == "always" and task.id.endswith("/1")
         return await self.pull(
-            task.id, config, task.namespace if task.restricted else "", force=config.force_pull or is_due
+            task.id,
+            config,
+            task.namespace if task.restricted else "",
+            force=config.force_pull or is_due,
+            may_fall_back=task.has_run and not config.force_pull,
         )
 
     async def pull(
-        self, task_id: str, config: DockerConfig, namespace: str, *, force: bool, user: str = ""
+        self,
+        task_id: str,
+        config: DockerConfig,
+        namespace: str,
+        *,
+        force: bool,
+        user: str = "",
+        may_fall_back: bool = False,
     ) -> str:
         """The id of an image, which is held for `user`, or else for the task. `namespace`: see `Images.ensure`."""
         pull_timeout = config.image_pull_timeout or self.settings.image_pull_timeout
@@ -121,6 +132,7 @@ class Launcher:
             namespace=namespace,
             force=force and not config.load,
             is_loaded=bool(config.load) or not (force or (self.renews_latest and not config.pull_policy)),
+            may_fall_back=may_fall_back,
             may_pull=config.pull_policy != "never",
             auth=lambda: self._credentials(task_id, config),
             timeout_s=duration_s(pull_timeout),

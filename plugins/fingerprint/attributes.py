@@ -59,6 +59,7 @@ ATTRIBUTES = {
         "attr.unique.network.ip-address": "The address that tasks get by default.",
         "attr.unique.network.bridge-blocked": "Why other machines cannot reach the ports of `bridge` networks.",
         "attr.unique.network.lost-addresses": "Addresses of running allocations that the machine no longer has.",
+        "attr.unique.network.moved-addresses": "Those of them that have a successor, until the ports have followed.",
         "attr.unique.mesh.failing": "The allocations and local ports whose connections to an upstream all fail.",
         "attr.unique.mesh.problem": "Set while the proxy of the service mesh does not respond.",
         "attr.network.bridge": "The IPv4 range of the bridge, if the node supports the network mode `bridge`.",

@@ -59,7 +59,7 @@ class Cluster:
         self._struck: set[Machine] = set()
         #: the versions that the operator has deployed.
         self.versions = {"shop": 1, "notes": 1}
-        self._command = installation.command
+        self.command = installation.command
         self._cleanup = cleanup
 
     # ---- the production guide ----
@@ -129,7 +129,7 @@ class Cluster:
         first, *others = self.machines
 
         def encamp(line: str, machine: Machine = first) -> str:
-            return machine.run(self._command, *line.split(), timeout_s=300)
+            return machine.run(self.command, *line.split(), timeout_s=300)
 
         encamp(f"cluster init -advertise {first.private_address}")
         join_token = encamp("cluster token -role server -ingress -uses 2").split()[-1]
@@ -160,7 +160,7 @@ class Cluster:
 
     def _type(self, line: str) -> str:
         machine = min(self.machines, key=lambda machine: machine in self._struck)
-        return machine.run(self._command, *shlex.split(line), timeout_s=420)
+        return machine.run(self.command, *shlex.split(line), timeout_s=420)
 
     # ---- what is true ----
 

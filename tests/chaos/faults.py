@@ -211,14 +211,10 @@ def changed_address(cluster: Cluster) -> None:
     machine = cluster.victim()
     other = f"{network.SUBNETS['lan']}.99"
 
-    def set_address(address: str) -> None:
-        machine.run("ip", "-4", "address", "flush", "dev", "lan")
-        machine.run("ip", "address", "add", f"{address}/24", "dev", "lan")
-
     with _losing(cluster, "changed-address", machine):
-        set_address(other)
+        machine.set_private_address(other)
         pause(LONG_S)
-        set_address(machine.private_address)
+        machine.set_private_address(machine.private_address)
 
 
 # ---- what a task needs to start ----

@@ -167,6 +167,11 @@ class Machine:
         inside = ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
         return run(*words, prefix=inside, timeout_s=timeout_s)
 
+    def set_private_address(self, address: str) -> None:
+        """Until the next boot."""
+        self.run("ip", "-4", "address", "flush", "dev", "lan")
+        self.run("ip", "address", "add", f"{address}/24", "dev", "lan")
+
     def processes(self, pattern: str = "") -> list[psutil.Process]:
         """Those with this text in their command line, each before its children."""
         parent = self._process

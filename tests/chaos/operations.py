@@ -29,7 +29,7 @@ def _wait_for_version(cluster: Cluster, job: str) -> None:
 # ---- the replicated application ----
 
 
-def _run_shop(cluster: Cluster, options: str = "") -> str:
+def run_shop(cluster: Cluster, options: str = "") -> str:
     return f"job run -var version={cluster.versions['shop']} {options} shop.nomad.hcl"
 
 
@@ -40,7 +40,7 @@ def _changing_shop(cluster: Cluster, name: str, alerts: tuple[str, ...] = ()) ->
         try:
             yield
         finally:
-            cluster.insist(_run_shop(cluster))
+            cluster.insist(run_shop(cluster))
 
 
 def _wait_for_canary(cluster: Cluster) -> None:
@@ -61,14 +61,14 @@ def _wait_for_instances(cluster: Cluster, count: int) -> None:
 def deploy(cluster: Cluster) -> None:
     with _changing_shop(cluster, "deploy"):
         cluster.versions["shop"] += 1
-        cluster.encamp(_run_shop(cluster))
+        cluster.encamp(run_shop(cluster))
         _wait_for_version(cluster, "shop")
 
 
 def canary(cluster: Cluster) -> None:
     with _changing_shop(cluster, "canary"):
         cluster.versions["shop"] += 1
-        cluster.encamp(_run_shop(cluster, "-detach -var canary=1"))
+        cluster.encamp(run_shop(cluster, "-detach -var canary=1"))
         _wait_for_canary(cluster)
         cluster.encamp("job promote shop")
         _wait_for_version(cluster, "shop")
@@ -78,7 +78,7 @@ def failing_version(cluster: Cluster) -> None:
     """The new version hangs before it listens."""
     with _changing_shop(cluster, "failing-version", alerts=("shop",)):
         try:
-            cluster.encamp(_run_shop(cluster, "-var start_s=9999 -var deadline_s=40"))
+            cluster.encamp(run_shop(cluster, "-var start_s=9999 -var deadline_s=40"))
         except Refusal:
             was_started = "9999" in cluster.values_in("shop", "START_S")
             if not was_started:
@@ -105,7 +105,7 @@ def restart(cluster: Cluster) -> None:
 
 def edit_route(cluster: Cluster) -> None:
     with _changing_shop(cluster, "edit-route"):
-        cluster.encamp(_run_shop(cluster, """-var 'aliases=["www.example.com"]'"""))
+        cluster.encamp(run_shop(cluster, """-var 'aliases=["www.example.com"]'"""))
         retry(lambda: cluster.clients.fetch("https://www.example.com/", cluster.machines[0]), 300)
 
 
@@ -113,7 +113,7 @@ def rename_route(cluster: Cluster) -> None:
     """A canary has a new host name, to which the old one redirects. It is never promoted."""
     renamed = """-var host=store.example.com -var 'aliases=["shop.example.com"]'"""
     with _changing_shop(cluster, "rename-route"):
-        cluster.encamp(_run_shop(cluster, f"-detach -var canary=1 {renamed}"))
+        cluster.encamp(run_shop(cluster, f"-detach -var canary=1 {renamed}"))
         _wait_for_canary(cluster)
 
 

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import faults, operations
+from tests.chaos import endurance, faults, operations
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "worker", "leader")
@@ -55,7 +55,14 @@ SIGNALS = {
     for send in (faults.kill, faults.suspend)
     for name in faults.PROCESSES
 }
-ACTIONS = OPERATIONS | FAULTS | SIGNALS | _actions("", operations.quiet)
+_EVERYTHING = "machines nodes shop restarts db notes"
+ENDURANCE = {
+    **_actions(_EVERYTHING, endurance.cold_starts, endurance.boot_alone, endurance.switch_off),
+    **_actions(
+        _EVERYTHING, endurance.power_cuts, endurance.damaged_files, endurance.new_address, endurance.overload
+    ),
+}
+ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | _actions("", operations.quiet)
 
 
 @dataclass(frozen=True)

@@ -48,6 +48,8 @@ class Catalog:
         elif since < self.world.lost_check_results.get(alloc.node_name, since):
             # an agent must run a check again if it could not store the result, or if the tasks died with the machine
             return
+        elif alloc.client_status == "lost":
+            return
         elif tasks == alloc.task_states and any(each.status == Health.PENDING for each in instances):
             self.world.violated(f"entry {index}: {alloc.name} was unlisted, and no check of it has failed")
 

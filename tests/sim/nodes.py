@@ -116,7 +116,7 @@ class SimProber:
         running = [task for task in self._machine.tasks.values() if task.is_running]
         tasks = [task for task in running if task.config.alloc_id == alloc_id]
         if any(task.hangs for task in tasks):
-            return Result(good=False, output="timed out")
+            return Result(good=False, output="timed out", is_inconclusive=True)
         if not any(task.responds for task in tasks):
             return Result(good=False, output="connection refused", warns=probe.path == ONLY_WARNS)
         if probe.path in self._machine.world.broken_paths:
@@ -263,6 +263,7 @@ class SimNode:
         dispatcher.add(agent.endpoints, agent.volume_endpoints, agent.usage)
         if self.proxy is not None:
             asyncio.ensure_future(self.proxy.follow(client))
+            asyncio.ensure_future(self.proxy.follow_mesh(agent._watcher))
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:

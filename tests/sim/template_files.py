@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from unittest.mock import patch
 
+from daemon.node.disk import memory
 from daemon.node.templates import files
 from tests.sim.process import CURRENT
 
 _DIGESTS = "private/digests"
+_DELIVERED = "private/delivered"
 
 
 def _directory(layout, task):
@@ -30,11 +33,26 @@ def _write_digests(layout, task, digests):
     _directory(layout, task)[_DIGESTS] = dict(digests)
 
 
+def _read_memory(layout, task):
+    if _DELIVERED not in _directory(layout, task):
+        raise FileNotFoundError(_DELIVERED)
+    return _directory(layout, task)[_DELIVERED]
+
+
+def _write_memory(layout, task, data):
+    _directory(layout, task)[_DELIVERED] = data
+
+
+@contextmanager
 def templates_in_memory():
-    return patch.multiple(
-        files,
-        write_file=_write_file,
-        exists=_exists,
-        read_digests=_read_digests,
-        write_digests=_write_digests,
-    )
+    with (
+        patch.multiple(memory, read=_read_memory, write=_write_memory),
+        patch.multiple(
+            files,
+            write_file=_write_file,
+            exists=_exists,
+            read_digests=_read_digests,
+            write_digests=_write_digests,
+        ),
+    ):
+        yield

@@ -216,6 +216,14 @@ class Machine:
             last = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
             raise StartFailed("\n".join(["the agent has failed to start:", *last]))
 
+    def restart(self, config: AgentConfig) -> None:
+        """Of a machine that is set up. Raises: Unavailable, DeadlineExceeded."""
+        if self._folder is None:
+            _run("systemctl", "restart", "encamp")
+        else:
+            self.stop(config)
+            self._start_process(config, self._folder / "agent.log")
+
     def stop(self, config: AgentConfig) -> None:
         """The tasks keep running."""
         if self._folder is None:

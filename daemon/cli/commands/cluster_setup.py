@@ -385,4 +385,6 @@ def _unchanged(console: Console, machine: Machine, config: AgentConfig, choices:
         if any(vars(choices).values())
         else ""
     )
+    if choices.advertise and config.server.enabled:
+        hint += " `encamp cluster set-address` changes the address."
     console.lines([f"{what}; nothing was changed.{hint}", *machine.agent_hint(config)])

@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
+from daemon.api.agent import AGENT_SUSPEND
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
@@ -13,7 +18,14 @@ from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
-from daemon.model.errors import NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import (
+    DeadlineExceeded,
+    EncampError,
+    NotFound,
+    NotLeader,
+    PermissionDenied,
+    Unavailable,
+)
 from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, Node
 from daemon.node.system_state import system_state
 
@@ -22,6 +34,10 @@ STOPPING_S = 60.0
 #: an agent that has just started needs a moment until the servers know its node.
 RETURN_S = 60.0
 LOOK_S = 0.5
+#: how long the servers may be without a leader before the node stops its tasks by itself.
+NO_LEADER_S = 15.0
+_NO_RESPONSE = (Unavailable, NotLeader, DeadlineExceeded)
+T = TypeVar("T")
 
 
 @command("leave", example="encamp node leave -deadline 2m\nencamp node leave -undo")
@@ -40,7 +56,8 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
 
     Services move to other nodes step by step, with the disks that migrate. What is left at the deadline is stopped in
     order. If there is no other node, everything is stopped at once. systemd calls this command before the machine shuts
-    down, and with -undo after it has started; -undo changes nothing if the node was drained in another way.
+    down, and with -undo after it has started; -undo changes nothing if the node was drained in another way. If the
+    servers have no leader, the node stops its tasks by itself, until -undo or the next start of its agent.
     """
     node_id = session.own_node_id()
     if not node_id:
@@ -48,17 +65,43 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         return 0
     if undo:
         return _return(session, node_id)
-    node = _get(session, node_id).node
-    taking = node.drain_strategy is None and node.scheduling_eligibility == Eligibility.ELIGIBLE
-    length_s = deadline_s if _has_others(session, node_id) else -1.0
-    session.call(
-        NODE_DRAIN,
-        node_id=node_id,
-        drain_spec=DrainSpec(deadline_ns=int(length_s * NS_PER_S)),
-        meta=drain_meta(took_work=taking, machine=system_state()),
+    try:
+        return _drain(session, node_id, deadline_s)
+    except _NO_RESPONSE as error:
+        session.console.warn(f"The node cannot be drained, so it stops its tasks by itself: {error}")
+    while not (progress := session.call(AGENT_SUSPEND)).is_over:
+        time.sleep(LOOK_S)
+    if progress.running:
+        session.console.warn(f"{many(progress.running, 'allocation')} did not stop in time")
+        return 1
+    session.console.line(
+        "Nothing runs on this node until `encamp node leave -undo`, or until its agent restarts"
     )
+    return 0
+
+
+def _insist(ask: Callable[[], T]) -> T:
+    """Repeat a request for as long as an election may take."""
+    until_s = time.monotonic() + NO_LEADER_S
+    while True:
+        try:
+            return ask()
+        except _NO_RESPONSE:
+            if time.monotonic() > until_s:
+                raise
+            time.sleep(LOOK_S)
+
+
+def _drain(session: Session, node_id: str, deadline_s: float) -> int:
+    get = partial(_get, session, node_id)
+    node = _insist(get).node
+    taking = node.drain_strategy is None and node.scheduling_eligibility == Eligibility.ELIGIBLE
+    length_s = deadline_s if _insist(partial(_has_others, session, node_id)) else -1.0
+    spec = DrainSpec(deadline_ns=int(length_s * NS_PER_S))
+    meta = drain_meta(took_work=taking, machine=system_state())
+    _insist(lambda: session.call(NODE_DRAIN, node_id=node_id, drain_spec=spec, meta=meta))
     until_s = time.monotonic() + max(length_s, 0.0) + STOPPING_S
-    while (found := _get(session, node_id)).allocations or found.node.drain_strategy is not None:
+    while (found := _insist(get)).allocations or found.node.drain_strategy is not None:
         if time.monotonic() > until_s:
             session.console.warn(
                 f"The drain has not finished in time: {many(found.allocations, 'allocation')} still running"
@@ -78,6 +121,10 @@ def drain_meta(*, took_work: bool, machine: str) -> dict[str, str]:
 
 
 def _return(session: Session, node_id: str) -> int:
+    # an older agent lacks the operation, and a remote one refuses it
+    with suppress(EncampError):
+        if session.call(AGENT_SUSPEND, undo=True).was_suspended:
+            session.console.line("The tasks of this node start again")
     until_s = time.monotonic() + RETURN_S
     while True:
         try:

@@ -51,6 +51,7 @@ class RaftCore(CoreView):
         mark: SnapshotMark | None = None,
         members: Members | None = None,
         members_index: int = 0,
+        commit_index: int = 0,
         options: RaftOptions | None = None,
     ) -> None:
         """`log`: the entries on disk after the snapshot at `mark`; `members`: the members there (None: none yet)."""
@@ -71,6 +72,7 @@ class RaftCore(CoreView):
             term=hard_state.term,
             last_term=context.log.last_term,
         )
+        context.commit_to(commit_index)
         self._context = context
         self._reads = Reads(context)
         self._leading = Leading(context, self._reads)

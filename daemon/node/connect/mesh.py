@@ -58,8 +58,10 @@ log = logging.getLogger("encamp.connect")
 READY_S = 15.0
 _SIGN_S = 10.0
 _RETRY_MAX_S = 15.0
-#: the longest time between two looks at the clock, which may jump, and at listeners that the proxy could not open.
+#: the longest time between two looks at listeners that the proxy could not open.
 _RECHECK_S = 60.0
+#: the same for the clock, which may jump.
+_CLOCK_S = 10.0
 _STORE_AGAIN_S = 2.0
 _PING_S = 5.0
 #: what it means for connections while a loop fails.
@@ -235,7 +237,7 @@ class Mesh:
             self._reader, frozenset(Key(SourceKind.SERVICE, *parts(each)) for each in names)
         )
         values = self._watcher.values(self._reader).items()
-        known = {identity(key.namespace, key.name): endpoints(found.instances) for key, found in values}
+        known = {identity(key.namespace, key.name): endpoints(found) for key, found in values}
         self._set(instances=self._table.instances | known)
         await first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
 
@@ -281,9 +283,7 @@ class Mesh:
             raise failure
         if not due:
             self._failures.pop("certificates", None)
-            await self._changed.wait_past(
-                seen, min(_RECHECK_S, (next_ns - now_ns) / 1e9) if next_ns else None
-            )
+            await self._changed.wait_past(seen, min(_CLOCK_S, (next_ns - now_ns) / 1e9) if next_ns else None)
 
     async def _sign(self, service: str, alloc_id: str) -> Certificate:
         private, public = await asyncio.to_thread(_new_key)
@@ -296,13 +296,18 @@ class Mesh:
         )
         answer = await self._server.call(NODE_MESH_SIGN, request, timeout_s=_SIGN_S)
         # spread out, so that certificates of one rotation are not all renewed at once
-        renew_at_ns = time.time_ns() + int(answer.ttl_ns * random.uniform(0.4, 0.5))
+        now_ns = time.time_ns()
+        renew_at_ns = now_ns + int(answer.ttl_ns * random.uniform(0.4, 0.5))
+        if not await asyncio.to_thread(_is_valid_at, answer.chain, now_ns):
+            # either clock may be the wrong one, and this node would not notice that the server's is corrected
+            renew_at_ns = now_ns + int(_RECHECK_S * 1e9)
         return Certificate(
             chain=answer.chain,
             key=private,
             root_id=answer.root_id,
             index=answer.index,
             renew_at_ns=renew_at_ns,
+            issued_ns=now_ns,
         )
 
     async def close(self) -> None:
@@ -330,6 +335,13 @@ async def _repeat(name: str, step: Callable[[], Awaitable[None]], errors: dict[s
             failures = 1 if time.monotonic() - began_s > _RETRY_MAX_S else failures + 1
             log.log(logging.WARNING if failures == 1 else logging.DEBUG, "service mesh, %s: %s", name, error)
             await asyncio.sleep(backoff_s(failures, first_s=0.05, max_s=_RETRY_MAX_S, random_=random_))
+
+
+def _is_valid_at(chain: str, now_ns: int) -> bool:
+    from cryptography import x509
+
+    leaf = x509.load_pem_x509_certificate(chain.encode())
+    return leaf.not_valid_before_utc.timestamp() <= now_ns / 1e9 < leaf.not_valid_after_utc.timestamp()
 
 
 def _new_key() -> tuple[str, str]:

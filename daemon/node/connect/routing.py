@@ -8,14 +8,18 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.api.templates import Found
 from daemon.model.connect import PROXY_SUFFIX, Connect
 from daemon.model.intention import identity, parts
 from daemon.model.route import PORT_PREFIX, backend_name
-from daemon.model.service import Service, ServiceInstance
+from daemon.model.service import Service
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.registrations import inner_port, local_endpoint
 from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Member, Outbound, Routed, Table
+
+#: a certificate is valid from a minute before it was issued. A clock that is set back further needs a new one.
+_CLOCK_SLACK_NS = 30_000_000_000
 
 
 def member_of(placed: Placed, texts: Interpolator) -> Member:
@@ -139,7 +143,8 @@ def renewals(table: Table, now_ns: int) -> tuple[dict[str, list[str]], int | Non
         have = table.certificates.get(name)
         if (
             have is None
-            or have.renew_at_ns <= now_ns
+            or not have.issued_ns - _CLOCK_SLACK_NS <= now_ns < have.renew_at_ns
+            or not have.issued_ns
             or (have.root_id != table.root_id and have.index < table.index)
         ):
             due[name] = alloc_ids
@@ -148,10 +153,11 @@ def renewals(table: Table, now_ns: int) -> tuple[dict[str, list[str]], int | Non
     return due, min(times, default=None)
 
 
-def endpoints(instances: Iterable[ServiceInstance]) -> tuple[Endpoint, ...]:
-    """Where the healthy instances are."""
+def endpoints(found: Found) -> tuple[Endpoint, ...]:
+    """Where the healthy instances are; if there are none, the suspected ones."""
+    usable = [each for each in found.instances if each.is_usable]
     return tuple(
         Endpoint(host=each.address, port=each.port, datacenter=each.datacenter)
-        for each in instances
-        if each.is_usable and each.port
+        for each in usable or found.suspects
+        if each.port
     )

@@ -252,7 +252,8 @@ class CniNetworks:
     def _store(self, lease: CniLease) -> None:
         directory = self._directory / lease.alloc_id
         private_directory(directory)
-        replace_private_file(directory / _LEASE, msgspec.json.encode(lease))
+        # plugins keep their addresses on disk, and must be told to free them after a power loss
+        replace_private_file(directory / _LEASE, msgspec.json.encode(lease), sync=True)
         self._leases[lease.alloc_id] = lease
 
     def _namespace(self, alloc_id: str) -> Path:

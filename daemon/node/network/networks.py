@@ -208,6 +208,7 @@ class Networks:
         if alloc_id in self._leases:
             # an older agent has not stored the name
             self._leases[alloc_id] = msgspec.structs.replace(self._leases[alloc_id], membership=membership)
+            self._follow_addresses(self._leases[alloc_id], ports)
             return self._leases[alloc_id]
         taken = {each.address for each in self._leases.values()}
         kept = next(
@@ -238,6 +239,13 @@ class Networks:
         self._released.pop(address, None)
         self._last = self._last if kept else address
         return lease
+
+    def _follow_addresses(self, lease: Lease, ports: Collection[AllocatedPort]) -> None:
+        """Ports that are mapped at one address of the node move with it."""
+        addresses = {port.host_ip for port in ports}
+        if addresses and any(each.host_ip and each.host_ip not in addresses for each in lease.mappings):
+            self._store(msgspec.structs.replace(lease, mappings=mappings(ports, everywhere=False)))
+            self._shown = set()
 
     def _check_free(self, port: AllocatedPort) -> None:
         """The scheduler counts only numbers, and has not checked this one."""

@@ -34,6 +34,7 @@ from daemon.node.runner.records import After, AllocPhase, AllocRecord, Phase, Ro
 from daemon.node.runner.specs import SIDECARS, AllocSpec, Role
 from daemon.node.runner.task_core import TaskCore
 
+_SHUTDOWN = "The machine shuts down, or `encamp node leave` was run on it"
 _ENDING = frozenset(
     {AllocPhase.DELAYING, AllocPhase.KILLING, AllocPhase.POSTSTOP, AllocPhase.CLEANING, AllocPhase.DONE}
 )
@@ -51,6 +52,8 @@ class AllocCore:
         self._healthy_at_ns = 0
         #: the last word of the checks.
         self._checked = i.Checked(statuses={}, good_since_ns=0)
+        #: no task may start. It is not in the record, so that it ends with the agent.
+        self.is_suspended = False
 
     @property
     def ending(self) -> bool:
@@ -118,11 +121,7 @@ class AllocCore:
             case i.ForTask():
                 return self._for_task(input, now_ns)
             case i.Begin():
-                self._set(begun_ns=now_ns)
-                for task in self.tasks.values():
-                    cap_ns = task.spec.kill_timeout_ns if task.spec.is_kill_timeout_capped else None
-                    task.step(i.Note(event=task_events.received(now_ns, cap_ns)), now_ns)
-                return [AwaitPredecessor()] if input.waits else self._prepare()
+                return self._begin(input, now_ns)
             case i.Resume():
                 return self._resume(now_ns)
             case i.PredecessorDone():
@@ -143,6 +142,8 @@ class AllocCore:
                 return self._stop(input, now_ns)
             case i.RestartTasks():
                 return [] if self.ending else self._restart(input, now_ns)
+            case i.Suspend() | i.Unsuspend():
+                return self._suspend(input, now_ns)
             case i.Checked():
                 self._checked = input
                 if input.statuses != self.record.checks:
@@ -180,6 +181,26 @@ class AllocCore:
                 return []
             case _:
                 raise InvariantBroken(f"an allocation cannot take {type(input).__name__}")
+
+    def _begin(self, input: i.Begin, now_ns: int) -> list[Effect]:
+        self._set(begun_ns=now_ns)
+        for task in self.tasks.values():
+            cap_ns = task.spec.kill_timeout_ns if task.spec.is_kill_timeout_capped else None
+            task.step(i.Note(event=task_events.received(now_ns, cap_ns)), now_ns)
+        return [AwaitPredecessor()] if input.waits else self._prepare()
+
+    def _suspend(self, input: i.Suspend | i.Unsuspend, now_ns: int) -> list[Effect]:
+        self.is_suspended = isinstance(input, i.Suspend)
+        if isinstance(input, i.Unsuspend) or self.record.phase != AllocPhase.RUNNING:
+            return []
+        if not (input.is_batch and self.record.started):
+            return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
+        if all(
+            task.record.phase == Phase.DEAD or task.record.after == After.DEAD for task in self._of(Role.MAIN)
+        ):
+            return []  # its work is done
+        self._set(failed=True, description="The shutdown of its machine has cut it off")
+        return self._stop(i.Stop(reason=_SHUTDOWN), now_ns)
 
     def _for_task(self, input: i.ForTask, now_ns: int) -> list[Effect]:
         task = self.tasks.get(input.task)
@@ -304,7 +325,7 @@ class AllocCore:
             self._look_for_an_end(now_ns)
         if self.record.phase == AllocPhase.RUNNING and self.record.restart is not None:
             effects += self._take_down(self.record.restart, now_ns)
-        if self.record.phase == AllocPhase.RUNNING and self.record.restart is None:
+        if self.record.phase == AllocPhase.RUNNING and self.record.restart is None and not self.is_suspended:
             effects += self._admit(now_ns)
         if self.record.phase in (AllocPhase.KILLING, AllocPhase.DELAYING):
             effects += self._kill_next(now_ns)
@@ -449,9 +470,8 @@ def concerned(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple[str, .
     def is_meant(task: TaskCore) -> bool:
         record = task.record
         is_over = record.phase in (Phase.WAITING, Phase.DEAD) or record.after == After.DEAD
-        return task.spec.role != Role.POSTSTOP and (
-            wanted.all_tasks or not (is_over or task.spec.role in SIDECARS)
-        )
+        is_spared = task.spec.role in SIDECARS and not wanted.with_sidecars
+        return task.spec.role != Role.POSTSTOP and (wanted.all_tasks or not (is_over or is_spared))
 
     return tuple(task.spec.name for task in tasks if is_meant(task))
 

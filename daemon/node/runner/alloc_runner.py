@@ -121,6 +121,12 @@ class AllocRunner:
         return self._stop_requested or self.core.ending
 
     @property
+    def is_at_rest(self) -> bool:
+        """True when none of its tasks runs, and none will start."""
+        core = self.core
+        return self.done.is_set() or (core.is_suspended and core.record.restart is None and not core.ending)
+
+    @property
     def is_unstored(self) -> bool:
         """True while its record cannot be written."""
         return self._dirty
@@ -146,6 +152,14 @@ class AllocRunner:
         """Request the end of the allocation."""
         self.post(i.Stop(reason=reason, no_delay=no_delay, force=force))
 
+    def suspend(self) -> None:
+        """Stop its tasks for a shutdown."""
+        self.post(i.Suspend(is_batch=self.placed.is_batch))
+
+    def unsuspend(self) -> None:
+        if not self.done.is_set():
+            self.post(i.Unsuspend())
+
     def _timer(self, task: str, timer: Timer) -> None:
         if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
             self._scope.spawn(self._services.drain_requests(self.placed), "request draining")
@@ -168,7 +182,11 @@ class AllocRunner:
 
     def _reset(self, error: Exception) -> None:
         """Drop the answers to effects, which `Resume` repeats, and keep what the servers and users have asked for."""
-        asked = (each for each in self._inputs if isinstance(each, Placed | i.Stop | i.RestartTasks))
+        asked = (
+            each
+            for each in self._inputs
+            if isinstance(each, Placed | i.Stop | i.RestartTasks | i.Suspend | i.Unsuspend)
+        )
         self._inputs = deque((self.placed, *asked))
         self._restored = True
         self._make_parts()
@@ -234,6 +252,7 @@ class AllocRunner:
             self.done.set()
 
     def _update(self, placed: Placed) -> list[Effect]:
+        has_moved = not placed.addresses >= self.placed.addresses
         # the servers may not know its address yet
         self.placed = placed.connected(self.placed.network) if self.placed.network else placed
         alloc = placed.alloc
@@ -246,6 +265,12 @@ class AllocRunner:
             )
             stop = i.Stop(reason=reason, no_delay=alloc.desired_transition.no_shutdown_delay)
             effects += self.core.step(stop, self._deps.now_ns())
+        elif has_moved and self.core.record.phase in (AllocPhase.PREPARING, AllocPhase.RUNNING):
+            effects.append(Prepare(again=True))
+            # tasks may listen at the old address, or tell it to their peers. Batch work would lose its progress
+            if not placed.is_batch:
+                restart = i.RestartTasks(reason="The node has a new address", with_sidecars=True)
+                effects += self.core.step(restart, self._deps.now_ns())
         return effects
 
     async def _store(self) -> None:

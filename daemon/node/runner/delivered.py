@@ -36,6 +36,10 @@ class Delivered(msgspec.Struct, kw_only=True):
     #: the values to redact: those of variables and tokens at its start, and those delivered since.
     first: list[str] = []
     later: list[str] = []
+    #: it has files from before a reboot, whose values are in neither list.
+    has_unknown_values: bool = False
+    #: identity -> its newest token, and when that expires; 0: never.
+    identities: dict[str, tuple[str, int]] = {}
     #: destination -> digest of the text of which the task was last notified.
     notified: dict[str, str] = msgspec.field(default_factory=dict, name="told")
     #: destination -> the time that its text was rendered with.
@@ -49,6 +53,12 @@ class Delivered(msgspec.Struct, kw_only=True):
     def __repr__(self) -> str:
         """Without the values."""
         return "Delivered()"
+
+    def inherit_values(self, last: Delivered) -> None:
+        """Keep redacting the values of an earlier start, whose files or environment are used again."""
+        self.first = list(dict.fromkeys([*self.first, *last.first]))
+        self.add(last.later)
+        self.has_unknown_values |= last.has_unknown_values
 
     def add(self, values: Iterable[str]) -> None:
         """Record values that were delivered after the start."""

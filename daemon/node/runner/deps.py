@@ -80,3 +80,5 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     check_mounted: Callable[[list[str]], None] = lambda paths: None
     #: None: tasks get no API socket.
     serve_api: ServeApi | None = None
+    #: whether a task has run in this version of its job.
+    has_run: Callable[[Placed, str], bool] = lambda placed, task: False

@@ -203,8 +203,20 @@ class RestartTasks(Input, frozen=True, kw_only=True):
     reason: str
     task: str = ""
     all_tasks: bool = False
+    #: running sidecars restart too, but tasks that have ended do not.
+    with_sidecars: bool = False
     #: the group's other instances are not expected to restart at the same moment.
     is_staggered: bool = False
+
+
+class Suspend(Input, frozen=True, kw_only=True):
+    """The machine shuts down: stop the tasks, and start none. `is_batch`: work that is cut off has failed."""
+
+    is_batch: bool
+
+
+class Unsuspend(Input, frozen=True, kw_only=True):
+    """Tasks may start again."""
 
 
 class Checked(Input, frozen=True, kw_only=True):
@@ -217,6 +229,8 @@ class Checked(Input, frozen=True, kw_only=True):
     why_not: str = ""
     #: the checks of the group and of its main tasks are good.
     main_passes: bool = False
+    #: the checks that have only timed out. A change of these must reach the servers too.
+    inconclusive: frozenset[str] = frozenset()
 
 
 class CheckFailed(Input, frozen=True, kw_only=True):
@@ -256,6 +270,8 @@ AllocInput = (
     | PrepareFailed
     | Stop
     | RestartTasks
+    | Suspend
+    | Unsuspend
     | Checked
     | CheckFailed
     | GroupDelayOver

@@ -19,7 +19,6 @@ from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
-from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK
 from daemon.model.volume import source_of
@@ -141,8 +140,7 @@ class TaskRunner:
 
     async def _start(self, effect: Launch) -> None:
         attempt, placed = effect.attempt, self.context.placed()
-        is_batch = placed.group.once or placed.job.type in (JobType.BATCH, JobType.SYSBATCH)
-        if is_batch and not self._confirmed.is_set():
+        if placed.is_batch and not self._confirmed.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CONFIRM_WAIT_S):
                     await self._confirmed.wait()
@@ -200,6 +198,7 @@ class TaskRunner:
             return self._failed(attempt, error.message, recoverable=error.recoverable)
         try:
             start = await self.hooks.prestart(driver.capabilities)
+            start.has_run = "image" in self.context.task.config and self._deps.has_run(placed, self._name)
             if placed.group.volumes:
                 volumes = {**start.volumes, **self._deps.view().host_volumes}
                 sources = {source_of(each, placed.alloc.index) for each in placed.group.volumes.values()}

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from daemon.model.alloc import Allocation
+from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
@@ -85,6 +86,16 @@ class Placed(msgspec.Struct, frozen=True, kw_only=True):
             )
         return cls(alloc=alloc, job=job, group=group)
 
+    @property
+    def is_batch(self) -> bool:
+        """Whether its work ends, and must not be repeated lightly."""
+        return self.group.once or self.job.type in (JobType.BATCH, JobType.SYSBATCH)
+
+    @property
+    def addresses(self) -> set[str]:
+        """Those of its ports."""
+        return {port.host_ip for port in self.alloc.allocated_resources.shared.ports}
+
     def connected(self, network: AllocNetwork | None) -> Placed:
         """A copy with this network."""
         return msgspec.structs.replace(self, alloc=with_address(self.alloc, network), network=network)
@@ -115,6 +126,8 @@ class Start:
     env: dict[str, str] = field(default_factory=dict)
     #: a hook has written files, one of which may be the task's command.
     wrote_files: bool = False
+    #: as in `TaskConfig`.
+    has_run: bool = False
 
 
 def task_id(alloc_id: str, task: str, attempt: int) -> str:
@@ -172,6 +185,7 @@ def build(
         job_id=alloc.job_id,
         namespace=alloc.namespace,
         restricted=bool(placed.job.restricted),
+        has_run=start.has_run,
         group=alloc.task_group,
         task=name,
         config=config,

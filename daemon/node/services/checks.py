@@ -62,6 +62,8 @@ class _CheckState:
     at_ns: int = 0
     streak: int = 0
     good_since_ns: int = 0
+    #: it has had a failure that was not inconclusive, and has not recovered since.
+    has_failed: bool = False
 
 
 class CheckChange(NamedTuple):
@@ -117,6 +119,10 @@ class Checks:
             state.status = status
             if not check.may_fail:
                 state.good_since_ns = (state.good_since_ns or now_ns) if _is_good(check, status) else 0
+        if status == Health.FAILING:
+            state.has_failed |= not result.is_inconclusive
+        elif state.status != Health.FAILING:
+            state.has_failed = False
         if check.may_fail and not state.good_since_ns:
             # a deployment ignores its failures, but not that it has never run
             state.good_since_ns = now_ns
@@ -135,6 +141,21 @@ class Checks:
             self._states[each.id].status if each.id in self._states else Health.PENDING for each in checks
         ]
         return next((status for status in _WORST_FIRST if status in found), Health.UNCHECKED)
+
+    @property
+    def inconclusive(self) -> frozenset[str]:
+        """The ids of the checks that are failing only because they have timed out, or could not be run."""
+        return frozenset(
+            check_id
+            for check_id, state in self._states.items()
+            if state.status == Health.FAILING and state.result is not None and not state.has_failed
+        )
+
+    def is_suspected(self, checks: Collection[ServiceCheck]) -> bool:
+        """Whether only such checks keep an instance from being usable."""
+        inconclusive = self.inconclusive
+        others = [each for each in checks if each.id not in inconclusive]
+        return len(others) < len(checks) and self.health(others) not in (Health.FAILING, Health.PENDING)
 
     def good_since_ns(self, wanted: Iterable[ServiceCheck]) -> int:
         """Since when all of these checks are good enough for a deployment; 0: they are not."""

@@ -41,7 +41,7 @@ async def run(probe: Probe) -> Result:
         async with asyncio.timeout(probe.timeout_s):
             return await {"http": _http, "grpc": _grpc}.get(probe.type, _tcp)(probe)
     except TimeoutError:
-        return Result(good=False, output=f"no response within {probe.timeout_s:g} s")
+        return Result(good=False, output=f"no response within {probe.timeout_s:g} s", is_inconclusive=True)
     except (OSError, OverflowError, ValueError, h11.ProtocolError) as error:
         # ValueError: a path or a header that cannot be sent, after interpolation
         return Result(good=False, output=str(error) or type(error).__name__)

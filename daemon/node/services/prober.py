@@ -96,7 +96,9 @@ class Prober:
                     result = await run(probe)
             except Exception as error:
                 # a check that stopped running would keep its last result for ever
-                result = Result(good=False, output=f"the check could not be run: {error!r}")
+                result = Result(
+                    good=False, output=f"the check could not be run: {error!r}", is_inconclusive=True
+                )
             try:
                 self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:

@@ -44,6 +44,8 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     output: str = ""
     #: it is not good, but only a warning.
     warns: bool = False
+    #: it has timed out, or could not be run. The task itself has not said that it fails.
+    is_inconclusive: bool = False
 
     @property
     def status(self) -> Health:

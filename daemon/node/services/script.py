@@ -43,9 +43,13 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
                 return Result(good=not problem, output=problem[-OUTPUT_MAX:])
             ended = await driver.exec(task_id, expand(probe.task, probe.argv), tty=False, io=io)
     except TimeoutError:
-        return Result(good=False, output=f"the script did not finish within {probe.timeout_s:g} s")
+        return Result(
+            good=False, output=f"the script did not finish within {probe.timeout_s:g} s", is_inconclusive=True
+        )
     except (DriverError, EncampError, OSError) as error:
-        return Result(good=False, output=str(error))
+        # a driver's lasting error is about the task, such as a missing command
+        is_temporary = not isinstance(error, DriverError) or error.recoverable
+        return Result(good=False, output=str(error), is_inconclusive=is_temporary)
     how = ended.error or (f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}")
     text = io.data.decode(errors="replace")
     return Result(good=ended.successful, warns=how == "exit code 1", output=text if text.strip() else how)

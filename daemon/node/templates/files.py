@@ -26,7 +26,8 @@ Owner = tuple[int, int]
 #: the largest template, and the largest file that a template reads.
 FILE_BYTES_MAX = 4 * 1024 * 1024
 #: file in the task's private directory with the digests of the last render. Changes are detected by it, so a task may
-#: edit its own files without being notified, also after a restart of the agent.
+#: edit its own files without being notified, also after a restart of the agent. The files are synced before it,
+#: because one that a power loss has emptied could not be told from such an edit.
 _DIGESTS = "templates"
 
 
@@ -80,7 +81,7 @@ def write_file(
             os.fchmod(folder.fd, 0o755 if template.perms == Template().perms else mode)
         return
     with Folder.at(layout.root) as root, root.reach(parts[:-1], make=0o755) as folder:
-        folder.write(parts[-1], bytes_of(text), mode, owner=wanted if wanted != mine else None)
+        folder.write(parts[-1], bytes_of(text), mode, owner=wanted if wanted != mine else None, sync=True)
 
 
 def exists(layout: AllocLayout, task: str, path: str) -> bool:
@@ -115,4 +116,4 @@ def read_digests(layout: AllocLayout, task: str) -> dict[str, str]:
 def write_digests(layout: AllocLayout, task: str, digests: Mapping[str, str]) -> None:
     """Store the digests. Raises: OSError."""
     with Folder.at(layout.root) as root, root.reach((task, "private")) as folder:
-        folder.write(_DIGESTS, json.dumps(dict(digests)).encode(), 0o600)
+        folder.write(_DIGESTS, json.dumps(dict(digests)).encode(), 0o600, sync=True)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from daemon.aio.scope import Scope
 from daemon.api.templates import Found, SourceKind
 from daemon.config.interfaces import machine_interfaces
 from daemon.model.consul import LocalAgent
@@ -55,6 +56,8 @@ T = TypeVar("T")
 
 #: how long data may be missing before an event says so.
 REPORT_AFTER_S = 3.0
+#: how long a task waits for data if it could restart without; and after a boot, when servers may be starting too.
+RESTART_PATIENCE_S, BOOT_PATIENCE_S = 3.0, 8.0
 #: how the template language names a missing dependency; `_KINDS` has the words for users.
 _DEPENDENCY = re.compile(r"([a-z.]+)\(([^@]*)(?:@.*)?\)")
 _KINDS = {
@@ -63,6 +66,10 @@ _KINDS = {
     "kv.block": "key",
     "kv.list": "keys below",
 }
+
+
+class NoData(HookError):
+    """Something that a template or a secret reads has not come in time."""
 
 
 class RenderInputs(NamedTuple):
@@ -92,6 +99,8 @@ class RenderInputs(NamedTuple):
     vault: VaultView | None = None
     #: None: the node does not serve Consul's names and API.
     consul: LocalAgent | None = None
+    #: how long to wait for data before `NoData` is raised; None: for ever.
+    patience_s: float | None = None
 
 
 #: renders a template or reads a secret. Raises: Waits, HookError.
@@ -173,12 +182,11 @@ class Renderer:
         """Wait for the data of all templates, and return their texts by destination. Raises: HookError."""
         return await self._wait_for_all(_texts(templates, inputs), inputs)
 
-    async def secrets(self, start: Start) -> dict[str, str]:
+    async def secrets(self, start: Start, patience_s: float | None) -> dict[str, str]:
         """Wait for the task's secrets, and return their values by `NAME.KEY`. Raises: HookError."""
         secrets = self._context.task.secrets
-        found = await self._wait_for_all(
-            _secrets(secrets), self.resolve(start.capabilities, start.delivered)[1]
-        )
+        _, inputs = self.resolve(start.capabilities, start.delivered)
+        found = await self._wait_for_all(_secrets(secrets), inputs._replace(patience_s=patience_s))
         return {
             f"{secret.name}.{key}": value
             for secret, items in zip(secrets, found.values(), strict=True)
@@ -198,6 +206,13 @@ class Renderer:
         return {path: each.result for path, each in texts.items() if each.result is not None}, why
 
     async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
+        if self._context.has_delivered:
+            return await self._complete(works, inputs)
+        async with Scope("start") as scope:
+            scope.spawn(self._watcher.ask_any_server(self._reader), "stale reads")
+            return await self._complete(works, inputs)
+
+    async def _complete(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
         reported: list[str] = []
         while True:
             seen = self.changed.value
@@ -208,6 +223,8 @@ class Renderer:
             missing = list(dict.fromkeys(name for each in found.values() for name in each.missing))
             if not missing:
                 return {name: each.result for name, each in found.items() if each.result is not None}
+            if inputs.patience_s is not None:
+                raise NoData(_missing_message(missing))
             if not await self.changed.wait_past(
                 seen, timeout_s=REPORT_AFTER_S if missing != reported else None
             ):
@@ -217,7 +234,7 @@ class Renderer:
 
     async def _converge(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, _Outcome[T]]:
         """Repeat the works until the servers have answered for every key that they read."""
-        wait_s: float | None = REPORT_AFTER_S
+        wait_s: float | None = inputs.patience_s or REPORT_AFTER_S
         while works:
             seen = self.changed.value
             known = {
@@ -243,9 +260,10 @@ class Renderer:
             if not await self.changed.wait_past(seen, timeout_s=wait_s):
                 wait_s = None
                 is_vault = not unknown and inputs.vault is not None and inputs.vault.is_real
-                self._context.note(
-                    f"{MISSING_INPUT}a response from Vault" if is_vault else _missing_message(())
-                )
+                message = f"{MISSING_INPUT}a response from Vault" if is_vault else _missing_message(())
+                if inputs.patience_s is not None:
+                    raise NoData(message)
+                self._context.note(message)
         return {}
 
     def _ask_vault(

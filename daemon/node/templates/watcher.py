@@ -6,6 +6,9 @@ answers, the last values are kept, so that healthy tasks are unaffected.
 
 Variables are read on behalf of one allocation, and the servers refuse an allocation that has ended. So an answer that
 contains a variable is shared, but a refusal applies only to the reader on whose behalf it was requested.
+
+After a boot there are no last values. A task that waits to start then takes them from a server without a leader, unless
+that server knows less than this node has read before. They have no index, so the next ordinary query replaces them.
 """
 
 from __future__ import annotations
@@ -13,7 +16,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import sqlite3
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -32,9 +37,10 @@ from daemon.api.templates import (
     Want,
 )
 from daemon.api.vault import NODE_ISSUE, IssueRequest, IssueResponse
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, Unavailable
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
+from daemon.node.store import NodeStore
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 
 log = logging.getLogger("encamp.templates")
@@ -43,6 +49,9 @@ _RETRY_MAX_S = 15.0
 _TOKENS_TIMEOUT_S = 10.0
 #: minimum interval of queries, so that frequently changing variables do not keep the node busy.
 _PAUSE_S = 0.1
+#: how long a start waits for a server with a leader before it asks any, and the interval of those requests.
+_STALE_AFTER_S, _STALE_RETRY_S = 1.5, 0.5
+_STALE_CALL_S = 6.0
 
 
 class Key(NamedTuple):
@@ -113,13 +122,62 @@ class Watcher:
         """`state_index` returns the newest index of the servers' state that this node has seen."""
         self._identity = identity
         self._server = server
-        self._state_index = state_index
+        self._watched_index = state_index
+        #: the index of the newest data that this node has read, also before its agent started.
+        self._read = Signal()
         self._subscriptions: dict[Key, _Subscription] = {}
         #: notified when a key must be queried.
         self._new_keys = Signal()
+        self._heartbeats = Signal()
         #: the last query has failed or returned nothing.
         self._retry_refused = False
         self._random = random.Random()
+
+    def note_heartbeat(self) -> None:
+        """A leader has responded, so a query that has failed need not wait any longer."""
+        self._heartbeats.notify()
+
+    def _state_index(self) -> int:
+        """What a server must know to be believed. The cluster's own word counts once there is one."""
+        return self._watched_index() or self._read.value
+
+    async def load(self, store: NodeStore) -> None:
+        self._read.raise_to(await store.load_sources_index())
+
+    async def save(self, store: NodeStore) -> None:
+        """Keep storing how far this node has read. Runs for ever."""
+        stored = self._read.value
+        while True:
+            await self._read.wait_past(stored)
+            index = self._read.value
+            with suppress(sqlite3.Error, Unavailable):
+                await store.put_sources_index(index)
+                stored = index
+            await asyncio.sleep(1)
+
+    async def ask_any_server(self, reader: Reader) -> None:
+        """For a task that waits to start: keep asking for the keys that have no value yet. Runs until cancelled."""
+        await asyncio.sleep(_STALE_AFTER_S)
+        while True:
+            if keys := sorted(reader.keys - self.values(reader).keys()):
+                with suppress(EncampError):  # the ordinary query logs the cause
+                    await self._query_stale(reader, keys)
+            await asyncio.sleep(_STALE_RETRY_S)
+
+    async def _query_stale(self, reader: Reader, keys: list[Key]) -> None:
+        request = SourcesRequest(
+            node_id=self._identity.node_id,
+            secret_id=self._identity.secret_id,
+            state_index=self._state_index(),
+            wants=tuple(_want(key, reader, -1) for key in keys),
+            allow_stale=True,
+        )
+        answer = await self._server.call(NODE_SOURCES, request, timeout_s=_STALE_CALL_S)
+        unknown = reader.keys - self.values(reader).keys()
+        for found in answer.found:
+            if keys[found.at] in unknown:
+                self._subscriptions[keys[found.at]].answers[reader] = replace(found, index=-1)
+                reader.changed.notify()
 
     def values(self, reader: Reader) -> dict[Key, Found]:
         """The known values of the keys to which a reader subscribes."""
@@ -142,7 +200,9 @@ class Watcher:
                 del self._subscriptions[key]
         reader.keys = keys
 
-    async def tokens(self, alloc_id: str, task: str, *, for_vault: bool = False) -> dict[str, str]:
+    async def tokens(
+        self, alloc_id: str, task: str, *, for_vault: bool = False, allow_stale: bool = False
+    ) -> dict[str, str]:
         """New tokens for the identities of a task, or for its login to Vault. Raises: EncampError."""
         request = TokensRequest(
             node_id=self._identity.node_id,
@@ -151,6 +211,7 @@ class Watcher:
             alloc_id=alloc_id,
             task=task,
             for_vault=for_vault,
+            allow_stale=allow_stale,
         )
         return (await self._server.call(NODE_TOKENS, request, timeout_s=_TOKENS_TIMEOUT_S)).tokens
 
@@ -209,7 +270,8 @@ class Watcher:
                 tries += 1
                 if tries == 1:
                     log.warning("templates keep their data, because no server responds: %s", error)
-                await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
+                wait_s = backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random)
+                await self._heartbeats.wait_past(self._heartbeats.value, wait_s)
             finally:
                 for each in (query, more):
                     each.cancel()
@@ -234,6 +296,7 @@ class Watcher:
         for found in answer.found:
             key, subscription, requester, _ = asked[found.at]
             subscription.store(key, requester, found)
+            self._read.raise_to(found.index)
 
 
 def _want(key: Key, reader: Reader, known_index: int) -> Want:
@@ -248,10 +311,19 @@ def _want(key: Key, reader: Reader, known_index: int) -> Want:
 
 
 def _content(found: Found) -> object:
-    """The part of an answer that templates can see."""
+    """The part of an answer that templates and the mesh can see."""
     variables = [(each.namespace, each.path, each.items) for each in found.variables]
     instances = [replace(each, create_index=0, modify_index=0) for each in found.instances]
-    return variables, instances, dict(found.tags), found.members, found.is_refused, found.shared_with
+    suspects = [(each.address, each.port) for each in found.suspects]
+    return (
+        variables,
+        instances,
+        suspects,
+        dict(found.tags),
+        found.members,
+        found.is_refused,
+        found.shared_with,
+    )
 
 
 def secrets_in(values: Mapping[Key, Found]) -> set[str]:

@@ -29,15 +29,21 @@ class Remote:
         self._client = context.deps.vaults.client(vault.cluster)
         self.namespace = vault.namespace or self._client.settings.namespace
         self._mounts: dict[str, Mount] = {}
+        #: after a boot, every other try accepts a server without a leader.
+        self._asks_any_server = False
 
     async def log_in(self) -> Lease:
         """A new token, for an identity that the servers sign now."""
         context, settings = self._context, self._client.settings
         try:
             signed = await context.deps.watcher.tokens(
-                context.placed().alloc.id, context.name, for_vault=True
+                context.placed().alloc.id,
+                context.name,
+                for_vault=True,
+                allow_stale=self._asks_any_server and not context.has_delivered,
             )
         except EncampError as error:
+            self._asks_any_server = not self._asks_any_server
             raise Failure(0, f"no server has signed the task's identity: {error}") from None
         jwt, mount = signed[self._vault.identity], settings.jwt_auth_backend_path.strip("/")
         body = {"role": self._vault.role or settings.create_from_role, "jwt": jwt}

@@ -223,16 +223,20 @@ class GroupPass(GroupFacts):
         drained = []
         for alloc in sorted(self.sets.migrate, key=lambda alloc: alloc.index):
             node = self.job.nodes.get(alloc.node_id)
+            must_leave = node is None or not (node.draining or node.ready)
+            is_rescheduled = self.job.batch and alloc.desired_transition.reschedule
             decision.migrated += 1
             if alloc.desired_transition.migrate_disable_placement:
                 decision.stops.append(Stop(alloc, MIGRATING))
-            elif self.job.batch and alloc.desired_transition.reschedule:
+            elif is_rescheduled and (alloc.desired_transition.by_user or not must_leave):
                 decision.replacements.append(
                     Replace(alloc.index, alloc, tied=True, reschedule=True, description=ASKED)
                 )
-            elif node is None or not (node.draining or node.ready):
+            elif must_leave:
                 decision.stops.append(Stop(alloc, MIGRATING))
-                decision.replacements.append(Replace(alloc.index, alloc, tied=False))
+                decision.replacements.append(
+                    Replace(alloc.index, alloc, tied=False, reschedule=is_rescheduled)
+                )
             elif alloc.desired_transition.by_user:
                 if self.pacing.may_reschedule(alloc):
                     decision.replacements.append(_migrated(alloc))

@@ -10,6 +10,7 @@ import msgspec
 
 from daemon.model.alloc import Allocation, RescheduleEvent, RescheduleTracker
 from daemon.model.base import NS_PER_S
+from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy
 
 #: a replacement that is due within this time is due now.
@@ -65,6 +66,14 @@ def due_at_ns(alloc: Allocation, policy: ReschedulePolicy) -> int | None:
         if recent >= policy.attempts or delay >= policy.interval_ns:
             return None
     return failed_at + delay
+
+
+def has_attempt(job: Job, alloc: Allocation, now_ns: int) -> bool:
+    """Whether the allocation would be replaced, if it failed now."""
+    group = job.group(alloc.task_group)
+    failed = msgspec.structs.replace(alloc, modify_time_ns=now_ns, task_states={})
+    policy = group.reschedule_policy if group is not None else None
+    return policy is not None and due_at_ns(failed, policy) is not None
 
 
 def tracker_of_replacement(alloc: Allocation, policy: ReschedulePolicy, now_ns: int) -> RescheduleTracker:

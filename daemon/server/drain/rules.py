@@ -5,7 +5,7 @@ and the time. It says which allocations to mark, and remembers nothing between t
 marked allocation, with the stop and the placement in one plan.
 
 - A service group moves as many at a time as its migrate block and the disruption budget allow, counted over all nodes.
-- Batch work may finish until the deadline; then it is stopped for good.
+- Batch work may finish until the deadline; then it is stopped for good. Before a shutdown, it follows `reschedule`.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
@@ -31,6 +31,7 @@ from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import LEAVE_MARK, Node
 from daemon.model.policies import START_FIRST
+from daemon.scheduler.reconcile.reschedule import has_attempt
 from daemon.state.commands import NodeDrain
 from daemon.state.state import State
 
@@ -41,6 +42,7 @@ COALESCE_NS = 5 * NS_PER_S
 UNMOUNT_NS = 120 * NS_PER_S
 
 MOVE = DesiredTransition(migrate=True)
+RESCHEDULE = DesiredTransition(migrate=True, reschedule=True)
 #: forced to end: it keeps its slot, so that it does not run again on another node.
 END = DesiredTransition(migrate=True, migrate_disable_placement=True)
 
@@ -84,7 +86,7 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
         plugins = _needed_plugins(state, node, live, now_ns)
         live = [alloc for alloc in live if alloc.id not in plugins]
         if node.id in overdue:
-            _force(state, node, live, result)
+            _force(state, node, live, result, now_ns)
         else:
             _wait(state, node, live, paced, result, now_ns)
         if plugins:
@@ -140,16 +142,28 @@ def _overdue(draining: list[Node], now_ns: int) -> set[str]:
     return {node_id for node_id, drain in drains.items() if drain.overdue(horizon)}
 
 
-def _force(state: State, node: Node, live: list[Allocation], result: Step) -> None:
+def _force(state: State, node: Node, live: list[Allocation], result: Step, now_ns: int) -> None:
     """Mark everything, and end the drain."""
     assert node.drain_strategy is not None
     for alloc in live:
         kind = _kind(state, alloc)
         if kind == JobType.SYSTEM and node.drain_strategy.ignore_system_jobs:
             continue
-        _mark_once(alloc, END if kind in (JobType.BATCH, JobType.SYSBATCH) else MOVE, result)
+        _mark_once(alloc, _at_deadline(state, node, alloc, now_ns), result)
         result.forced[alloc.namespace, alloc.job_id] = None
     result.done[node.id] = node.drain_strategy.started_at_ns
+
+
+def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> DesiredTransition:
+    job = state.job(alloc.namespace, alloc.job_id)
+    if job is None or job.type not in (JobType.BATCH, JobType.SYSBATCH):
+        return MOVE
+    may_run_again = job.type is JobType.BATCH and _shuts_down(node) and has_attempt(job, alloc, now_ns)
+    return RESCHEDULE if may_run_again else END
+
+
+def _shuts_down(node: Node) -> bool:
+    return node.last_drain is not None and LEAVE_MARK in node.last_drain.meta
 
 
 def _wait(
@@ -196,7 +210,7 @@ def _wait(
 
 def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
     """Single instances whose volume exists only here. To wait for room for them would only delay the shutdown."""
-    if node.last_drain is None or LEAVE_MARK not in node.last_drain.meta:
+    if not _shuts_down(node):
         return []
     volumes = state.volumes.all()
     elsewhere = {(each.namespace, each.name) for each in volumes if each.node_id != node.id}

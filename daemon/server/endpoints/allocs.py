@@ -11,9 +11,8 @@ from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import NotFound
-from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
-from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.scheduler.reconcile.reschedule import has_attempt
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, in_list, listed, page
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
@@ -94,7 +93,7 @@ class AllocEndpoints(Endpoints):
         transition = DesiredTransition(
             migrate=True,
             reschedule=by_policy,
-            migrate_disable_placement=by_policy and not _has_attempt(job, alloc, now_ns),
+            migrate_disable_placement=by_policy and not has_attempt(job, alloc, now_ns),
             no_shutdown_delay=request.no_shutdown_delay,
             by_user=is_known,
         )
@@ -102,14 +101,6 @@ class AllocEndpoints(Endpoints):
             AllocTransition(time_ns=now_ns, transitions={alloc.id: transition}, evaluations=(evaluation,))
         )
         return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
-
-
-def _has_attempt(job: Job, alloc: Allocation, now_ns: int) -> bool:
-    """Whether the allocation would be replaced, if it failed now."""
-    group = job.group(alloc.task_group)
-    failed = msgspec.structs.replace(alloc, modify_time_ns=now_ns, task_states={})
-    policy = group.reschedule_policy if group is not None else None
-    return policy is not None and due_at_ns(failed, policy) is not None
 
 
 def _wanted(request: api.AllocListRequest, call: Call) -> Wanted:

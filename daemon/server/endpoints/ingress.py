@@ -188,4 +188,5 @@ class IngressEndpoints:
             pools_version=versions[1],
             config=config if versions[0] != known[0] else None,
             pools=pools if versions[1] != known[1] else None,
+            suspected=routes.suspected if is_approved else (),
         )

@@ -19,7 +19,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.resources import usage_of
-from daemon.model.service import ServiceInstance
+from daemon.model.service import SUSPECTS_SINCE, ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -285,12 +285,12 @@ class NodeEndpoints:
         stored = state.allocs_by_id([update.id for update in request.updates])
         # a report without services is of a group that has none, also if an in-place update has just removed them
         services = {
-            alloc.id: _owned(request.services.get(alloc.id, ()), alloc, node)
+            alloc.id: _owned(request.services.get(alloc.id, ()), alloc, node, state.feature_level)
             for alloc in stored
             if alloc is not None and (alloc.id in request.services or alloc.id in state.services.rows)
         }
         known = [
-            (with_cluster_times(update, request.sent_at_ns, self._context.clock), alloc)
+            (with_cluster_times(update, request.sent_at_ns, self._context.clock, state.calendar), alloc)
             for update, alloc in zip(request.updates, stored, strict=True)
             if alloc is not None
             and alloc.node_id == node.id
@@ -318,7 +318,7 @@ class NodeEndpoints:
 
 
 def _owned(
-    instances: tuple[ServiceInstance, ...], alloc: Allocation, node: Node
+    instances: tuple[ServiceInstance, ...], alloc: Allocation, node: Node, level: int
 ) -> tuple[ServiceInstance, ...]:
     """The instances with their owner as the servers know it, whatever the node says."""
     return tuple(
@@ -330,6 +330,7 @@ def _owned(
             job_id=alloc.job_id,
             alloc_id=alloc.id,
             pass_time_ns=0,
+            is_suspected=each.is_suspected and level >= SUSPECTS_SINCE,
             create_index=0,
             modify_index=0,
         )

@@ -29,9 +29,9 @@ from daemon.api.templates import (
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.model.variable import SealedVariable
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles
@@ -76,6 +76,8 @@ class TemplateEndpoints:
         await self._context.catch_up(request.state_index)
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
+        if request.allow_stale and not alloc.began:
+            raise Unavailable(f"allocation {alloc.id} has not run yet, so it needs a server with a leader")
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
         task = group.task(request.task) if group is not None else None
@@ -139,12 +141,19 @@ class TemplateEndpoints:
         size = 0
         for at, want in enumerate(request.wants):
             index = max(self._index(want), self._context.state.restored_index)
-            if index > want.known_index:
+            if index > want.known_index and (
+                not request.allow_stale or self._has_run(want.alloc_id, request.node_id)
+            ):
                 found.append(self._found(at, index, want, request.node_id))
                 size += sum(len(value) for each in found[-1].variables for value in each.items.values())
                 if size > _BYTES_MAX:
                     break
         return found
+
+    def _has_run(self, alloc_id: str, node_id: str) -> bool:
+        """Whether the node has had the secrets of this allocation before, and may still run it."""
+        alloc = self._context.state.alloc(alloc_id)
+        return alloc is not None and alloc.began and runs_on(alloc, node_id)
 
     def _index(self, want: Want) -> int:
         state = self._context.state
@@ -165,7 +174,14 @@ class TemplateEndpoints:
         match want.kind:
             case SourceKind.SERVICE:
                 instances = state.services.named(want.namespace, want.name, any_case=want.any_case)
-                return Found(at=at, index=index, instances=tuple(self._readable(instances, node_id)))
+                has_suspects = state.feature_level >= SUSPECTS_SINCE
+                suspects = state.services.suspects(want.namespace, want.name) if has_suspects else ()
+                return Found(
+                    at=at,
+                    index=index,
+                    instances=tuple(self._readable(instances, node_id)),
+                    suspects=tuple(suspects),
+                )
             case SourceKind.SERVICES:
                 names = [name for namespace, name in state.services.names() if namespace == want.namespace]
                 return Found(

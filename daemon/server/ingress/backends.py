@@ -25,6 +25,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
 from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
+from daemon.model.service import SUSPECTS_SINCE
 from daemon.state.state import State
 
 
@@ -38,11 +39,18 @@ class Backend(NamedTuple):
     is_retained: bool = False
     #: instances that get requests only if there is no other.
     fallbacks: tuple[Upstream, ...] = ()
+    #: instances that are tried if there is none of either kind. They do not make the route count as served.
+    suspects: tuple[Upstream, ...] = ()
 
     @property
     def is_served(self) -> bool:
         """Whether it has an instance that is no canary."""
         return not all(upstream.is_canary for upstream in self.upstreams)
+
+    @property
+    def targets(self) -> tuple[Upstream, ...]:
+        """Where requests are sent."""
+        return self.upstreams if self.is_served else (*self.upstreams, *self.suspects)
 
     def or_fallbacks(self) -> Backend:
         return self if self.is_served else self._replace(upstreams=(*self.upstreams, *self.fallbacks))
@@ -58,7 +66,10 @@ class Backend(NamedTuple):
             *(each for each in other.upstreams if not each.is_canary),
         }
         return self._replace(
-            transport=other.transport, upstreams=tuple(sorted(upstreams)), fallbacks=other.fallbacks
+            transport=other.transport,
+            upstreams=tuple(sorted(upstreams)),
+            fallbacks=other.fallbacks,
+            suspects=other.suspects,
         )
 
     @property
@@ -103,30 +114,41 @@ class _Instances:
         #: by route, and then by transport and `strip_path`, which are the same for all instances of a backend.
         self._upstreams: defaultdict[str, dict[tuple[Transport, bool], list[Upstream]]] = defaultdict(dict)
         self._fallbacks: set[Upstream] = set()
+        self._suspects: defaultdict[tuple[str, Transport, bool], list[Upstream]] = defaultdict(list)
         for alloc in state.allocs_by_job(*job.key, brief=True):
-            if alloc.terminal:
+            if alloc.terminal and not (alloc.client_terminal and alloc.id in state.services.rows):
                 continue
             if not alloc.is_canary:
                 self.groups[alloc.job_version].add(alloc.task_group)
             self._add(state, job, alloc)
 
     def _add(self, state: State, job: Job, alloc: Allocation) -> None:
-        offered = state.services.offered(alloc.id)
-        version = state.job_version(*job.key, alloc.job_version) if offered else None
+        registered = state.services.of_alloc(alloc.id)
+        is_offered = bool(state.services.offered(alloc.id))
+        if not is_offered and state.feature_level < SUSPECTS_SINCE:
+            return
+        version = state.job_version(*job.key, alloc.job_version) if registered else None
         if version is None or (group := version.group(alloc.task_group)) is None:
             return
         for task, service, label in group.routed:
             suffix = f"-{service.name}-{service.port_label}"
             own = [
-                each for each in offered if each.task == task and each.id.endswith(suffix) and each.is_usable
+                each
+                for each in registered
+                if each.task == task and each.id.endswith(suffix) and each.may_work
             ]
             if not own or (upstream := _upstream(state, alloc, group, label)) is None:
                 continue
-            if not alloc.is_canary and is_last_resort(state, version, group, alloc, own[0]):
+            is_usable = is_offered and own[0].is_usable
+            if is_usable and not alloc.is_canary and is_last_resort(state, version, group, alloc, own[0]):
                 self._fallbacks.add(upstream)
             for route in service.routes:
                 kind = (_transport(job, group, route), route.strip_path)
-                self._upstreams[route.id].setdefault(kind, []).append(upstream)
+                usable = self._upstreams[route.id].setdefault(kind, [])
+                if is_usable:
+                    usable.append(upstream)
+                elif not alloc.is_canary:
+                    self._suspects[route.id, *kind].append(upstream)
 
     def backend(self, version: Job, claim: Claim) -> Backend:
         """In a deployment that changes the kind, the old one is used until the new one has an instance."""
@@ -138,9 +160,13 @@ class _Instances:
             usable = sorted(kinds.get((transport, strip_path), ()))
             upstreams = tuple(upstream for upstream in usable if upstream not in self._fallbacks)
             fallbacks = tuple(upstream for upstream in usable if upstream in self._fallbacks)
-            backend = Backend(claim, transport, upstreams, fallbacks=fallbacks)
+            suspects = tuple(sorted(self._suspects[route.id, transport, strip_path]))
+            backend = Backend(claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects)
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
-        return max(choices, key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served))
+        return max(
+            choices,
+            key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served, bool(backend.suspects)),
+        )
 
 
 def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:
@@ -155,7 +181,9 @@ def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -
     claim = changes.old[route_id]
     successor = changes.successor(claim)
     if not old.or_fallbacks().is_served and successor is not None and successor.route.id in backends:
-        old = old.served_by(backends[successor.route.id])
+        heir = backends[successor.route.id]
+        if heir.or_fallbacks().is_served or not old.suspects:
+            old = old.served_by(heir)
     for route in changes.remains_of(claim):
         retained = old.with_route(route)._replace(is_retained=True)
         if route.id not in backends or backends[route.id].claim.redirect_to:

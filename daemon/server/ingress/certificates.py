@@ -36,7 +36,8 @@ AskAcme = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 AUTHORITY = "routes"
 _TTL_NS = 90 * 86400 * NS_PER_S
 _BATCH, _AT_ONCE = 100, 2
-_DEADLINE_S, _RECHECK_S = 150, 600.0
+_DEADLINE_S, _RECHECK_S = 150, 20.0
+_CLOCK_SLACK_NS = 30 * NS_PER_S
 #: the first and the longest wait. Let's Encrypt allows five failed validations of a name in an hour.
 _AFTER_CHECK_S, _AFTER_ORDER_S = (5, 600), (300, 6 * 3600)
 _RETRY_AFTER_MAX_S = 7 * 86400
@@ -53,6 +54,12 @@ async def ask_acme(request: dict[str, Any]) -> dict[str, Any]:
 def due_ns(row: HostCertificate | None, issuer: str) -> int:
     """When to get another certificate. Pure."""
     return 0 if row is None else max(row.attempts.next_ns, row.renew_ns if row.issuer == issuer else 0)
+
+
+def _must_sign(row: HostCertificate | None, root_id: str, now_ns: int) -> bool:
+    """Also if a clock that was ahead has issued it, so that it is not valid yet."""
+    is_from_future = row is not None and row.issued_ns > now_ns + _CLOCK_SLACK_NS
+    return is_from_future or due_ns(row, root_id) <= now_ns
 
 
 def _wait_ns(failures: int, first_s: int, longest_s: int) -> int:
@@ -98,7 +105,7 @@ class CertificateController(Controller):
         ordered = {
             f"{ACME}/{host}" for host, each in served.items() if each.wanted == ACME and acme is not None
         }
-        due = [id_ for id_, name in own.items() if due_ns(rows.get(id_), roots[name]) <= now_ns]
+        due = [id_ for id_, name in own.items() if _must_sign(rows.get(id_), roots[name], now_ns)]
         unused = (each for each in rows.values() if each.id not in own and each.id not in ordered)
         deleted = sorted(each.id for each in unused if max(each.expires_ns, each.attempts.next_ns) < now_ns)
         copies = tuple(

@@ -97,6 +97,7 @@ class RouteController(Controller):
         self.on_config: Callable[[], None] = lambda: None
         self.config, self.config_version = IngressConfig(), ""
         self.pools: dict[str, tuple[Upstream, ...]] = {}
+        self.suspected: tuple[str, ...] = ()
         self.pools_version = ""
         #: by route.
         self.backends: dict[str, Backend] = {}
@@ -113,6 +114,7 @@ class RouteController(Controller):
 
     def reset(self) -> None:
         self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
+        self._with_suspects: set[tuple[str, str]] = set()
         self._stale_jobs = set(self._context.state.routes.claims)
         self._is_stale = True
 
@@ -134,6 +136,9 @@ class RouteController(Controller):
                 (each for pair in changes.allocs for each in pair if each), (row[0] for row in rows if row)
             )
             self._stale_jobs.update(known.keys() & {(each.namespace, each.job_id) for each in touched})
+            if changes.keys_of("services"):
+                # the withdrawal of a suspected instance has no event
+                self._stale_jobs.update(self._with_suspects)
         if self.backends or "ingress" in changes.tables:
             self._is_stale |= bool(
                 _SETTINGS.intersection(changes.tables)
@@ -161,6 +166,7 @@ class RouteController(Controller):
             if job is not None and not job.stop and (backends := backends_of(state, job)):
                 self._of_jobs[key] = backends
         self._stale_jobs.clear()
+        self._with_suspects = self._of_jobs.keys() & state.services.silent.keys()
         before = _configured(self.backends)
         self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
         self._is_stale |= _configured(self.backends) != before
@@ -168,8 +174,12 @@ class RouteController(Controller):
             self.config, self._is_stale = self._config(), False
             self.config_version = _version(self.config)
             self.on_config()
-        self.pools = {each.pool: self.backends[each.route.id].upstreams for each in self.config.frontends}
-        self.pools_version = _version(self.pools)
+        by_pool = {each.pool: self.backends[each.route.id] for each in self.config.frontends}
+        self.pools = {pool: backend.targets for pool, backend in by_pool.items()}
+        self.suspected = tuple(
+            pool for pool, backend in by_pool.items() if backend.suspects and not backend.upstreams
+        )
+        self.pools_version = _version((self.pools, self.suspected))
         self.changed.notify()
 
     def _of_ui(self) -> list[Backend]:

@@ -7,6 +7,8 @@ all that it knows; what the servers know already must not change the time at whi
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
@@ -15,43 +17,52 @@ from daemon.model.enums import ClientStatus
 from daemon.model.service import ServiceInstance
 from daemon.model.tasks import TaskState
 from daemon.server.clock import Clock
+from daemon.state.calendar import Calendar
 from daemon.state.state import State
 
 #: smaller differences are ignored: a message needs some time, and clocks differ a little.
 SLACK_NS = 2 * NS_PER_S
 
 
-def with_cluster_times(update: Allocation, sent_at_ns: int, clock: Clock) -> Allocation:
+def with_cluster_times(update: Allocation, sent_at_ns: int, clock: Clock, calendar: Calendar) -> Allocation:
     """Convert an update. `sent_at_ns`: the node's clock when it was sent; 0: an older node, which does not say it."""
     ahead_ns = (sent_at_ns or clock.wall_ns()) - clock.now_ns()
     health = update.deployment_status
     if not sent_at_ns and health is not None:
         # deployments use this time, and its clock is unknown: the time of the log entry is used instead
         update = replace(update, deployment_status=replace(health, timestamp_ns=0))
-    return update if abs(ahead_ns) <= SLACK_NS else _moved(update, ahead_ns)
+    if abs(ahead_ns) <= SLACK_NS:
+        return update
+    if sent_at_ns and abs(sent_at_ns - clock.wall_ns()) > SLACK_NS:
+        return _moved(update, lambda time_ns: time_ns - ahead_ns)
+    # the node has the time of day, which has been ahead by other amounts before
+    now_ns = clock.now_ns()
+    if abs(calendar.ahead_ns(now_ns) - ahead_ns) > SLACK_NS:
+        calendar = calendar.since(now_ns, ahead_ns)
+    return _moved(update, calendar.time_ns)
 
 
-def _moved(update: Allocation, ahead_ns: int) -> Allocation:
+def _moved(update: Allocation, convert: Callable[[int], int]) -> Allocation:
     health = update.deployment_status
     if health is not None:
-        health = replace(health, timestamp_ns=_moment(health.timestamp_ns, ahead_ns))
-    states = {name: _state(state, ahead_ns) for name, state in update.task_states.items()}
+        health = replace(health, timestamp_ns=_moment(health.timestamp_ns, convert))
+    states = {name: _state(state, convert) for name, state in update.task_states.items()}
     return replace(update, deployment_status=health, task_states=states)
 
 
-def _state(state: TaskState, ahead_ns: int) -> TaskState:
+def _state(state: TaskState, convert: Callable[[int], int]) -> TaskState:
     return replace(
         state,
-        started_at_ns=_moment(state.started_at_ns, ahead_ns),
-        finished_at_ns=_moment(state.finished_at_ns, ahead_ns),
-        last_restart_ns=_moment(state.last_restart_ns, ahead_ns),
-        events=tuple(replace(event, time_ns=_moment(event.time_ns, ahead_ns)) for event in state.events),
+        started_at_ns=_moment(state.started_at_ns, convert),
+        finished_at_ns=_moment(state.finished_at_ns, convert),
+        last_restart_ns=_moment(state.last_restart_ns, convert),
+        events=tuple(replace(event, time_ns=_moment(event.time_ns, convert)) for event in state.events),
     )
 
 
-def _moment(time_ns: int, ahead_ns: int) -> int:
+def _moment(time_ns: int, convert: Callable[[int], int]) -> int:
     """Convert one time. 0 means never, and stays 0."""
-    return max(1, time_ns - ahead_ns) if time_ns else 0
+    return max(1, convert(time_ns)) if time_ns else 0
 
 
 def is_unchanged(

@@ -30,6 +30,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotLeader, Unavailable
+from daemon.model.levels import newest_level
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import LEADER_WAIT_S, LOST_S, REPLACED_S, SILENT_S, inner_s
@@ -163,7 +164,7 @@ class LeaderRouter:
         if has_leader and _must_be_current(operation) and not self._log.has_replayed:
             return False
         if operation.kind is Kind.LOCAL_READ:
-            return has_leader
+            return has_leader or (_starts_tasks(operation, request) and self._log.has_applied_committed)
         return _may_be_stale(operation, request)
 
     def answering(self, operation: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
@@ -185,7 +186,11 @@ class LeaderRouter:
                     if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
                         raise NotLeader("this server has just become the leader")
                     return await self._as_leader(operation, request)
-                check_level(self._log.state, request)
+                # an older state may have a lower level than the cluster
+                if self._log.has_replayed:
+                    check_level(self._log.state, request)
+                elif newest_level(request) > self._log.state.feature_level:
+                    raise NotLeader("this server has not caught up with a leader yet")
                 body = encode(call.on_behalf(request))
                 answer = await self._ask_leader(operation, body, caller, until - loop.time())
                 self._note_node(operation, request, caller)
@@ -307,6 +312,12 @@ class LeaderRouter:
 
 def _may_be_stale(operation: Operation[Any, Any], request: Any) -> bool:
     return operation.kind is Kind.READ and bool(request.allow_stale)
+
+
+def _starts_tasks(operation: Operation[Any, Any], request: Any) -> bool:
+    """Whether a node needs it to start its tasks again. A server without a leader responds, unless its state is older
+    than what the node has had."""
+    return operation.name in (api.NODE_SOURCES.name, api.NODE_TOKENS.name) and bool(request.allow_stale)
 
 
 def _must_be_current(operation: Operation[Any, Any]) -> bool:

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation, AllocHealth, DesiredTransition
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import NotFound
-from daemon.model.service import Health, ServiceInstance
+from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
 from daemon.state.commands.allocs import ServiceDelete
@@ -47,11 +47,19 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
             _cancel_wait(draft, before)
             after = replace(after, followup_eval_id="")
         draft.put_alloc(before, after, update.task_states)
-        if update.services is not None and not after.client_terminal:
+        if update.services is not None and not after.client_terminal and not _was_withdrawn(draft, after):
             draft.put_services(after.id, _with_pass_times(draft, after.id, update.services))
     if taken:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
+
+
+def _was_withdrawn(draft: Draft, alloc: Allocation) -> bool:
+    """Whether it was stopped while its node was away, which may report it before it has heard of that."""
+    was_away = alloc.away_since_ns or alloc.desired_description == STOPPED_FOR_VOLUME
+    if not (was_away and alloc.server_terminal) or draft.tables.feature_level < SUSPECTS_SINCE:
+        return False
+    return alloc.id not in draft.tables.services.rows
 
 
 def _with_pass_times(

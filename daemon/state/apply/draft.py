@@ -6,18 +6,19 @@ the end of the entry: job summaries, derived job statuses, and the removal of ve
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.deployment import Deployment
-from daemon.model.enums import EvalStatus, JobStatus, JobType, NodeStatus
+from daemon.model.enums import ClientStatus, EvalStatus, JobStatus, JobType, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_SINCE
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
 from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
 from daemon.state.allocs.rows import without_states
 from daemon.state.allocs.summary import SummaryDelta
@@ -62,6 +63,16 @@ class Draft(PlainDraft):
         self._ended: list[Job] = []
         #: None while there are no quotas.
         self.quotas = QuotaLedger(tables) if len(tables.quotas) else None
+
+    @property
+    def node_ids(self) -> Collection[str]:
+        """The nodes that the entry has changed so far."""
+        return self._nodes.keys()
+
+    @property
+    def job_keys(self) -> set[JobKey]:
+        """The jobs that it has changed, or whose allocations it has placed, ended or evaluated."""
+        return self._jobs.keys() | self._touched.keys()
 
     def put_node(self, node: Node) -> None:
         """Insert or replace a node."""
@@ -197,7 +208,7 @@ class Draft(PlainDraft):
         _note(self._allocs, after.id, before, after)
         key = (after.namespace, after.job_id)
         if after.client_terminal and after.id in self.tables.services.rows:
-            self.put_services(after.id, ())
+            self.put_services(after.id, self._suspects(after))
         if before.client_status != after.client_status:
             self._summary.moved(key, after.task_group, before.client_status, after.client_status)
         has_health = before.deployment_status is not None or after.deployment_status is not None
@@ -210,6 +221,15 @@ class Draft(PlainDraft):
         if self.quotas is not None:
             self._charge(before, -1)
             self._charge(after, 1)
+
+    def _suspects(self, ended: Allocation) -> list[ServiceInstance]:
+        """The instances that stay although their allocation has ended: it was only lost with its node."""
+        node = self.tables.nodes.get(ended.node_id)
+        is_silent = ended.client_status == ClientStatus.LOST and node is not None and node.lost
+        if not is_silent or self.tables.feature_level < SUSPECTS_SINCE:
+            return []
+        row = self.tables.services.of_alloc(ended.id)
+        return [replace(each, status=Health.PENDING, is_suspected=True) for each in row if each.may_work]
 
     def _charge(self, alloc: Allocation, sign: int) -> None:
         """Add an allocation to the usage of its namespace's quota, or remove it."""

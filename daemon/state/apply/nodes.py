@@ -14,8 +14,10 @@ from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.node import MARKED_AS, AgentRestart, Node, NodeEvent, NodeQuarantine
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
+from daemon.state.apply.addresses import follow_addresses
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.revival import revive
+from daemon.state.apply.suspects import withdraw_lost
 from daemon.state.commands import NodeEligibility, NodeRegister, NodesQuarantine, NodeStatusUpdate
 from daemon.state.commands.nodes import NodePurge, NodeRestart, NodesRelease
 from daemon.state.scopes import Scopes
@@ -80,6 +82,7 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         )
         if not node.lost:
             node = _returned(draft, node)
+        follow_addresses(draft, node)
         # the new index says that the record no longer comes from a backup
         is_restored = stored.modify_index <= draft.tables.restored_index
         if node != stored or (is_restored and draft.tables.feature_level >= NodeRestart.since):
@@ -128,9 +131,9 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
 def _returned(draft: Draft, node: Node) -> Node:
     """The node is present. If it was absent, its lost allocations continue where they can."""
     draft.remove(draft.tables.lost_nodes, node.id)
-    if not node.absent_since_ns:
-        return node
-    revive(draft, node)
+    if node.absent_since_ns:
+        revive(draft, node)
+    withdraw_lost(draft, node.id)
     return replace(node, absent_since_ns=0)
 
 

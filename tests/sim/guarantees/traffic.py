@@ -55,7 +55,9 @@ class TrafficChecker:
                 for task in targets:
                     task.accept_request()
                     self._check_target(job_id, url, task)
-                    self._check_not_replaced(job_id, proxy, task)
+                    self._check_not_replaced(job_id, f"the ingress of {proxy.name}", task)
+                for task in proxy.mesh_targets(job_id):
+                    self._check_not_replaced(job_id, f"the mesh of {proxy.name}", task)
                 if not targets:
                     refusing.append(proxy)
             self._check_refusals(job_id, host, url, refusing)
@@ -77,17 +79,17 @@ class TrafficChecker:
         since_s = max(task.started_s, task.responded_until_s)
         observer.report(1, "route-to-dead-instance", job_id, message, since_s=since_s, during=during)
 
-    def _check_not_replaced(self, job_id, proxy, task):
+    def _check_not_replaced(self, job_id, sender, task):
         """Whatever fails, a node that knows the new owner of a volume never sends a request to the old one."""
         observer = self._observer
         for volume in task.volumes:
-            newest = self._newest.get((proxy.name, volume), task)
+            newest = self._newest.get((sender, volume), task)
             if task.volumes == newest.volumes or self._first_start_s(task) >= self._first_start_s(newest):
-                self._newest[proxy.name, volume] = task
+                self._newest[sender, volume] = task
                 continue
             since_s = newest.started_s
             during = observer.timeline.since(since_s, job_id, task.machine.name)
-            message = f"{proxy.name} sends requests to {task}, although it knows of {newest}"
+            message = f"{sender} sends requests to {task}, although it knows of {newest}"
             observer.report(3, "route-to-superseded-volume", job_id, message, since_s=since_s, during=during)
 
     def _first_start_s(self, task):

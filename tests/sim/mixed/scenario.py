@@ -39,11 +39,11 @@ def mixed(cluster):
     return ()
 
 
-def add_proxies(cluster):
+def add_proxies(cluster, services):
     """Make every node an ingress node, and leave out the faults that the observer does not see."""
     cluster.world.chaos = Chaos(worker_hangs=0.0, worker_dies=0.0, worker_slow_s=0.1)
     for node in cluster.nodes:
-        node.proxy = SimProxy(node)
+        node.proxy = SimProxy(node, services)
 
 
 class MixedRun:
@@ -51,7 +51,7 @@ class MixedRun:
         self._cluster = cluster
         self._world = world = cluster.world
         world.cpu_percent = self._cpu_percent
-        add_proxies(cluster)
+        add_proxies(cluster, [app.name for app in APPLICATIONS if app.volume_names])
         receiver = Receiver(world)
         world.notify = receiver.receive
 

@@ -64,7 +64,7 @@ class Storyteller(Operator):
     """An operator of one application, who also sees what its clients see."""
 
     def __init__(self, cluster, app):
-        add_proxies(cluster)
+        add_proxies(cluster, [app.name])
         cluster.world.cpu_percent = lambda task: 0
         observer = Observer(cluster, [app.name])
         writes = WriteChecker(observer)

@@ -1,6 +1,8 @@
-"""A task resolves names without a gap while its agent stops, crashes and starts."""
+"""A task resolves names without a gap while its agent stops, crashes, hangs and starts."""
 
 from __future__ import annotations
+
+import signal
 
 import pytest
 
@@ -72,6 +74,14 @@ def test_names_resolve_while_the_agent_is_away(make_agent):
             goes_on()
             agent.start()
             wait_for("the old standby to exit", lambda before=before: before not in standbys())
+        wait_for("a standby", standbys, detail=agent.tail)
+        [hung] = standbys()
+        hung.suspend()
+        wait_for("another standby", lambda: standbys() not in ([], [hung]), 60, detail=agent.tail)
+        goes_on(20)
+        agent.process.send_signal(signal.SIGSTOP)
+        goes_on()
+        agent.process.send_signal(signal.SIGCONT)
         goes_on()
         assert set(answers()) == {f"{name} 0" for name in NAMES}
         agent.run("job", "stop", "-yes", "stack")

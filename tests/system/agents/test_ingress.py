@@ -4,10 +4,12 @@ import asyncio
 import base64
 import json
 import shutil
+import signal
 import ssl
 import time
 from collections import Counter
 from contextlib import ExitStack, closing
+from itertools import product
 
 import psutil
 import pytest
@@ -276,11 +278,11 @@ def test_protocols_options_and_statistics(machines):
     says(node, "1 with a 5xx status", "route", "usage", SHOP)
     assert "encamp_route_errors_total" in node.as_root("operator", "metrics")
     node.as_root("connect", "rotate", "-revoke")
-    caddies(node)[0].suspend()
-    says(node, "does not respond", "alerts")
-    for victim in (lambda caddy: caddy, psutil.Process.parent):
+    for victim, number in product(
+        (lambda caddy: caddy, psutil.Process.parent), (signal.SIGSTOP, signal.SIGKILL)
+    ):
         (caddy,) = caddies(node)
-        victim(caddy).kill()
+        victim(caddy).send_signal(number)
         wait_for("a new Caddy", lambda old=caddy: caddies(node) not in ([], [old]), 60)
         shop.wait()
 

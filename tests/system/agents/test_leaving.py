@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -61,3 +63,55 @@ def test_a_node_moves_its_work_and_comes_back(cluster: LocalCluster, tmp_path: P
     assert at_node(cluster, "node", "leave", "-undo").returncode == 0
     wait_for("it to run there again", lambda: places() == {"node1": "running", "node2": "running"})
     assert nodes(cluster) == {"node1": "eligible", "node2": "eligible"}
+
+
+GROUP = """
+  group "{name}" {{
+    {more}
+    task "t" {{
+      driver      = "raw_exec"
+      kill_signal = "SIGUSR1"
+      config {{
+        command = "/bin/sh"
+        args    = ["-c", "trap 'sleep {s}; echo {name}-down >>{log}; exit 0' USR1; echo {name}-up >>{log}; {loop}"]
+      }}
+    }}
+  }}
+"""
+
+
+@pytest.mark.timeout(300)
+def test_without_a_server_a_node_stops_its_tasks_in_order_and_starts_them_again(cluster, tmp_path):
+    log = tmp_path / "order"
+    group = partial(GROUP.format, log=log, loop="while :; do sleep 0.1; done", more="", s=0)
+    web = group(name="web", s=1, more='depends_on {\n group = "db"\n condition = "started"\n}')
+    wait_for("both nodes", lambda: len(nodes(cluster)) == 2)
+    assert cluster.run("node", "eligibility", "-disable", "node2").returncode == 0
+    for kind, groups in (
+        ("service", group(name="db") + web),
+        ("system", group(name="logs")),
+        ("batch", group(name="export")),
+    ):
+        (tmp_path / "job.hcl").write_text(f'job "{kind}" {{\n type = "{kind}"\n {groups}}}')
+        assert cluster.run("job", "run", "-detach", str(tmp_path / "job.hcl")).returncode == 0
+    wait_for("all tasks", lambda: log.exists() and len(log.read_text().split()) == 4, 60)
+    log.write_text("")
+    (server,) = cluster.servers.values()
+    server.signal(signal.SIGSTOP)
+
+    done = at_node(cluster, "node", "leave")
+    assert done.returncode == 0 and "by itself" in done.stderr
+    stopped = log.read_text().split()
+    stopped.remove("export-down")
+    assert stopped == ["web-down", "db-down", "logs-down"]
+
+    log.write_text("")
+    server.signal(signal.SIGCONT)
+    assert "start again" in at_node(cluster, "node", "leave", "-undo").stdout
+    wait_for(
+        "all tasks", lambda: set(log.read_text().split()) == {"web-up", "db-up", "logs-up", "export-up"}, 90
+    )
+    statuses = {
+        row["ClientStatus"] for row in json.loads(cluster.run("job", "allocs", "-json", "batch").stdout)
+    }
+    assert "complete" not in statuses

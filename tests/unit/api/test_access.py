@@ -57,6 +57,7 @@ Agent.Monitor                       agent:debug                  operator reader
 Agent.MonitorNode                   agent:debug                  operator reader
 Agent.Self                          agent:read                   operator reader
 Agent.Stacks                        agent:debug                  operator reader
+Agent.SuspendTasks                  -
 Alloc.GetAlloc                      read-job                     operator reader
 Alloc.GetAllocs                     -                            node
 Alloc.GetServiceRegistrations       read-job                     operator reader

@@ -18,7 +18,14 @@ from daemon.jobspec import support
 from daemon.jobspec.hcl.functions import registry
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
-from daemon.model.node import BRIDGE_BLOCKED, DISK_PROBLEM, LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM
+from daemon.model.node import (
+    BRIDGE_BLOCKED,
+    DISK_PROBLEM,
+    LOST_ADDRESSES,
+    MESH_FAILING,
+    MESH_PROBLEM,
+    MOVED_ADDRESSES,
+)
 from daemon.model.vault import version_attribute
 from daemon.template.render import NAMES
 from plugins.manager import PluginManager
@@ -113,6 +120,7 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
             BRIDGE_BLOCKED,
             DISK_PROBLEM,
             LOST_ADDRESSES,
+            MOVED_ADDRESSES,
             MESH_PROBLEM,
             MESH_FAILING,
         )

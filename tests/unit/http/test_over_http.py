@@ -5,6 +5,7 @@ import os
 import shutil
 from contextlib import closing
 
+import psutil
 import pytest
 
 from daemon.agent.http_listener import HttpListener
@@ -17,6 +18,7 @@ from daemon.node.runner.hooks.api_socket import listen_in
 from daemon.rpc.over_http import HttpConnection
 from plugins.folder import Folder
 from tests.support.aclkit import WITH_ACLS, token_for
+from tests.support.harness import with_word
 from tests.support.serverkit import Kit, make_job
 
 pytestmark = pytest.mark.real_time
@@ -95,6 +97,7 @@ def use(url, token, tls):
 
 
 async def test_commands_work_over_tls_and_through_the_socket_of_a_task(config_file, tmp_path):
+    earlier = set(psutil.Process().children())
     config = load_config([config_file], dev=True, check_plugin=None)
     kit, listener = await Kit(WITH_ACLS).start(), HttpListener(config)
     try:
@@ -106,7 +109,7 @@ async def test_commands_work_over_tls_and_through_the_socket_of_a_task(config_fi
         secrets.mkdir()
         with Folder.at(secrets) as folder:
             listener.channel.add(listen_in(folder))
-        assert listener._process is None
+        assert not with_word("daemon.http", set(psutil.Process().children()) - earlier)
         await asyncio.to_thread(use, f"unix://{secrets}/api.sock", token, {})
         with pytest.raises(PermissionDenied, match="needs a token"):
             await asyncio.to_thread(use, f"unix://{secrets}/api.sock", "", {})

@@ -29,8 +29,13 @@ class HookChain:
         self._delivers = any(entry.delivers for entry in self._entries)
         saved = delivered.load(context.layout, context.name) if self._delivers else None
         context.delivered = saved or context.delivered
-        #: whether all secrets of the task are known. False after a reboot, until the task starts again.
-        self.can_redact = saved is not None or not self._delivers
+        context.has_delivered = saved is not None
+
+    @property
+    def can_redact(self) -> bool:
+        """Whether all secrets of the task are known. False after a reboot, until it starts with current data."""
+        context = self._context
+        return not self._delivers or (context.has_delivered and not context.delivered.has_unknown_values)
 
     def _hook(self, entry: HookEntry) -> TaskHook:
         module, _, name = entry.path.partition(":")
@@ -44,7 +49,8 @@ class HookChain:
         for entry in self._entries:
             await self._hook(entry).prestart(start)
         if self._delivers:
-            context.delivered, self.can_redact = start.delivered, True
+            context.delivered = start.delivered
+            context.has_delivered = True
             context.save()
         return start
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
-from itertools import count
 
 from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
 from daemon.model.credentials import Identity
 from daemon.model.errors import EncampError
 from daemon.model.template import Template
+from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook
 from daemon.node.runner.hooks.change_notify import send_signal
 from daemon.node.runner.taskconfig import Start
@@ -25,6 +25,8 @@ log = logging.getLogger("encamp.templates")
 
 #: how long a start waits for its first tokens.
 _START_TIMEOUT_S = 60.0
+#: the same if the last ones are still valid.
+_RESTART_TIMEOUT_S = 3.0
 _RENEW_MIN_S = 10.0
 #: interval of retries when a token cannot be written.
 _RETRY_S = 10.0
@@ -38,9 +40,30 @@ class IdentityHook(TaskHook):
         """Get new tokens, for the task's files and its environment."""
         identities, delivered = self.context.task.identities, start.delivered
         owner = await self.context.owner(start.capabilities)
-        tokens = await self.renew(identities, owner, delivered.renew_ns, timeout_s=_START_TIMEOUT_S)
+        last = self.context.delivered
+        valid = self._valid_tokens(last)
+        can_reuse = all(each.name in valid for each in identities)
+        try:
+            tokens = await self.renew(
+                identities, owner, delivered, _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
+            )
+        except HookError as error:
+            if not can_reuse:
+                raise
+            self.context.note(f"The task starts with its previous tokens, because {error}")
+            tokens = valid
+            delivered.identities = dict(last.identities)
+            delivered.renew_ns = dict(last.renew_ns)
         delivered.first += tokens.values()
         delivered.tokens |= {each.variable: tokens[each.name] for each in identities if each.env}
+
+    def _valid_tokens(self, delivered: Delivered) -> dict[str, str]:
+        now_ns = self.context.deps.now_ns()
+        return {
+            name: token
+            for name, (token, expires_ns) in delivered.identities.items()
+            if not 0 < expires_ns <= now_ns
+        }
 
     async def poststart(self, running: Running) -> None:
         """Renew tokens before they expire, and apply their `change_mode`."""
@@ -49,7 +72,7 @@ class IdentityHook(TaskHook):
             due = await self.wait_until_due(context.task.identities, delivered.renew_ns)
             try:
                 owner = await context.owner(running.driver.capabilities)
-                tokens = await self.renew(due, owner, delivered.renew_ns)
+                tokens = await self.renew(due, owner, delivered)
             except HookError as error:
                 context.note(str(error))
                 await asyncio.sleep(_RETRY_S)
@@ -66,10 +89,10 @@ class IdentityHook(TaskHook):
         self,
         identities: Sequence[Identity],
         owner: Owner | None,
-        renew_ns: dict[str, int],
+        delivered: Delivered,
         timeout_s: float | None = None,
     ) -> dict[str, str]:
-        """Get tokens, write their files, and record in `renew_ns` when they are due. Returns the tokens by name.
+        """Get tokens, write their files, and record them in `delivered`. Returns the tokens by name.
 
         Raises: HookError.
         """
@@ -78,7 +101,7 @@ class IdentityHook(TaskHook):
             async with asyncio.timeout(timeout_s):
                 tokens = await self._sign()
         except TimeoutError:
-            raise HookError(f"no server has signed its identities within {_START_TIMEOUT_S:g} s") from None
+            raise HookError(f"no server has signed its identities within {timeout_s:g} s") from None
         # the user of an image is not known, and must be able to read its token
         mode = Template(perms="0600") if owner is not None else Template()
         for each in identities:
@@ -90,20 +113,30 @@ class IdentityHook(TaskHook):
                 except (OSError, EncampError) as error:
                     raise HookError(f"{each.path} cannot be written: {error}") from None
         for each in identities:
-            renew_ns[each.name] = deps.now_ns() + _interval_ns(each, 1 + 0.1 * deps.random_.random())
+            expires_ns = deps.now_ns() + each.ttl_ns if each.ttl_ns else 0
+            delivered.identities[each.name] = tokens[each.name], expires_ns
+            delivered.renew_ns[each.name] = deps.now_ns() + _interval_ns(
+                each, 1 + 0.1 * deps.random_.random()
+            )
         return {each.name: tokens[each.name] for each in identities}
 
     async def _sign(self) -> Mapping[str, str]:
-        """Ask for new tokens until a server answers."""
-        name, deps, tries = self.context.name, self.context.deps, count(1)
+        """Ask for new tokens until a server answers. After a boot, every other try accepts one without a leader."""
+        name, deps = self.context.name, self.context.deps
+        is_first_start = not self.context.has_delivered
+        max_s = 1.0 if is_first_start else _BACKOFF_MAX_S
+        tries = 0
         while True:
+            allow_stale = is_first_start and tries % 2 == 1
             try:
-                return await deps.watcher.tokens(self.context.placed().alloc.id, name)
-            except EncampError as error:
-                log.warning("task %s: signing its identities failed and will be retried: %s", name, error)
-                await asyncio.sleep(
-                    backoff_s(next(tries), first_s=0.2, max_s=_BACKOFF_MAX_S, random_=deps.random_)
+                return await deps.watcher.tokens(
+                    self.context.placed().alloc.id, name, allow_stale=allow_stale
                 )
+            except EncampError as error:
+                tries += 1
+                if tries.bit_count() == 1:
+                    log.warning("task %s: signing its identities failed and will be retried: %s", name, error)
+                await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=max_s, random_=deps.random_))
 
     async def wait_until_due(
         self, identities: Sequence[Identity], renew_ns: Mapping[str, int]

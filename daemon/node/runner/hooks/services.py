@@ -92,7 +92,11 @@ class ServiceHook:
             tuple(self._with_task_address(check) for registration in checked for check in registration.checks)
         )
         self._instances = tuple(
-            replace(instance, status=self.checks.health(registration.checks))
+            replace(
+                instance,
+                status=self.checks.health(registration.checks),
+                is_suspected=self.checks.is_suspected(registration.checks),
+            )
             for registration in self._registrations
             if self._is_registered(registration)
             and (instance := self._with_address(registration)) is not None
@@ -102,7 +106,7 @@ class ServiceHook:
     def _is_registered(self, registration: Registration) -> bool:
         record = self._core.record
         is_restarting = record.restart is not None and record.restart.is_whole
-        is_due = record.phase == AllocPhase.RUNNING and not is_restarting
+        is_due = record.phase == AllocPhase.RUNNING and not is_restarting and not self._core.is_suspended
         if registration.instance.task:
             task = self._core.tasks[registration.instance.task]
             is_due = task.record.phase == Phase.RUNNING and (is_due or not task.spec.leaves_with_group)
@@ -214,7 +218,11 @@ class ServiceHook:
         )
         passes = bool(self.checks.good_since_ns(of_main))
         checked = i.Checked(
-            statuses=self.checks.statuses, good_since_ns=good_ns, why_not=why_not, main_passes=passes
+            statuses=self.checks.statuses,
+            good_since_ns=good_ns,
+            why_not=why_not,
+            main_passes=passes,
+            inconclusive=self.checks.inconclusive,
         )
         if checked != self._reported:
             self._reported = checked

@@ -3,7 +3,8 @@
 Theory: a file is written only if its text has changed. The task is notified when a file's digest differs from the one
 of its last notification, so no change is lost if the agent exits in between. Simultaneous changes are merged: a restart
 makes signals and scripts unnecessary. A render error or missing data never ends a running task: the file stays as it
-is, an event reports the problem, and the task is not restarted while its start would fail.
+is, an event reports the problem, and the task is not restarted while its start would fail. If it
+restarts for another reason, it does so with the files that it has.
 
 Not here: how long a change is delayed (`daemon/node/templates/pacing.py`).
 """
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from daemon.model.errors import InvalidInput
 from daemon.model.template import Template
@@ -19,13 +21,20 @@ from daemon.node.runner.hooks.base import HookError, Running, TaskContext, TaskH
 from daemon.node.runner.hooks.change_notify import run_scripts, send_signal
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates import files, pacing
-from daemon.node.templates.render import Renderer
+from daemon.node.templates.render import BOOT_PATIENCE_S, RESTART_PATIENCE_S, Renderer
 from daemon.template.envfile import parse
 from daemon.template.render import TIMED
 from plugins.driver import Capabilities
 
 #: interval of retries when a file cannot be written.
 _RETRY_S = 10.0
+
+
+class _Previous(NamedTuple):
+    """The files of an earlier render, and the environment variables in them."""
+
+    digests: dict[str, str]
+    env: dict[str, str]
 
 
 class TemplateHook(TaskHook):
@@ -42,13 +51,55 @@ class TemplateHook(TaskHook):
         delivered = start.delivered
         owner = await self.context.owner(start.capabilities)
         templates, inputs = self._renderer.resolve(start.capabilities, delivered)
-        texts = await self._renderer.texts(templates, inputs)
+        previous = await asyncio.to_thread(self._previous_files, templates)
+        if previous is not None:
+            patience_s = RESTART_PATIENCE_S if self.context.has_delivered else BOOT_PATIENCE_S
+            inputs = inputs._replace(patience_s=patience_s)
+        try:
+            texts = await self._renderer.texts(templates, inputs)
+        except HookError as error:
+            if previous is None or not error.recoverable:
+                raise
+            self.context.note(f"The task starts with its previously rendered files. {error}")
+            self._reuse(previous, start)
+            return
         for template in templates:
             if template.env:
                 delivered.env.update(parse(texts[template.destination]))
         delivered.first += self._renderer.values()
         delivered.rendered_ns = dict.fromkeys(texts, inputs.now_ns)
         delivered.notified = await asyncio.to_thread(self._write, templates, texts, owner, is_start=True)
+        start.wrote_files = True
+
+    def _previous_files(self, templates: Sequence[Template]) -> _Previous | None:
+        """None unless all were rendered before, and are still there. Blocking."""
+        layout, task = self.context.layout, self.context.name
+        digests = files.read_digests(layout, task)
+        env: dict[str, str] = {}
+        try:
+            for template in templates:
+                path = template.destination
+                if path not in digests or not files.exists(layout, task, path):
+                    return None
+                if template.env:
+                    text = files.read_file(layout, task, path)
+                    # a task must not choose the environment with which its configuration is expanded
+                    if files.digest(text) != digests[path]:
+                        return None
+                    env.update(parse(text))
+        except (OSError, InvalidInput):
+            return None
+        return _Previous(digests, env)
+
+    def _reuse(self, previous: _Previous, start: Start) -> None:
+        delivered, last = start.delivered, self.context.delivered
+        delivered.env.update(previous.env)
+        delivered.notified = previous.digests
+        delivered.rendered_ns = dict(last.rendered_ns)
+        delivered.inherit_values(last)
+        if not self.context.has_delivered:
+            delivered.has_unknown_values = True
+            delivered.first += previous.env.values()
         start.wrote_files = True
 
     async def poststart(self, running: Running) -> None:

@@ -365,3 +365,25 @@ async def test_a_restricted_namespace_gets_only_the_images_that_it_has_pulled(
     with pytest.raises(DriverError, match="was refused"):
         await run("red")
     await run("blue")
+
+
+@pytest.mark.parametrize(("has_run", "force_pull"), [(True, False), (False, False), (True, True)])
+async def test_only_a_version_that_has_run_starts_with_the_local_image_while_its_registry_is_down(
+    drivers, make_task, client, has_run, force_pull
+):
+    driver = drivers.make()
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        name = f"127.0.0.1:{refusing.getsockname()[1]}/app"
+        client.tag(BUSYBOX, name)
+        task = replace(make_task("true", config={"image": name, "force_pull": force_pull}), has_run=has_run)
+        try:
+            if has_run and not force_pull:
+                await driver.start(task)
+                assert (await asyncio.wait_for(driver.wait(task.id), END_S)).successful
+                assert "Using the image that is on this node" in drivers.events.text()
+            else:
+                with pytest.raises(DriverError, match="The image is on this node"):
+                    await driver.start(task)
+        finally:
+            client.remove_image(name)

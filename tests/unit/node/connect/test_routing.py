@@ -9,8 +9,10 @@ WEB = Member(listeners=(Outbound(host="", port=1, source="a/web", destination="b
 GATEWAY = Member(listeners=(Inbound(host="", port=2, services=("c/old",)),))
 
 
-def signed(root_id="one", index=5, renew_at_ns=100):
-    return Certificate(chain="", key="", root_id=root_id, index=index, renew_at_ns=renew_at_ns)
+def signed(root_id="one", index=5, renew_at_ns=100, issued_ns=1):
+    return Certificate(
+        chain="", key="", root_id=root_id, index=index, renew_at_ns=renew_at_ns, issued_ns=issued_ns
+    )
 
 
 @pytest.mark.parametrize(
@@ -19,6 +21,9 @@ def signed(root_id="one", index=5, renew_at_ns=100):
         (None, True),
         (signed(), False),
         (signed(renew_at_ns=50), True),
+        # by a clock that was ahead, or by an agent that has not noted the time
+        (signed(issued_ns=10**12, renew_at_ns=10**13), True),
+        (signed(issued_ns=0), True),
         (signed("older", index=3), True),
         # the node has not heard of this root yet; asking again would only get the same
         (signed("newer", index=9), False),

@@ -16,7 +16,7 @@ from daemon.model.tasks import STDERR
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
-from daemon.node.runner.delivered import redact
+from daemon.node.runner.delivered import Delivered, redact
 from daemon.node.runner.hooks import templates as template_hook
 from daemon.node.runner.hooks.identity import IdentityHook
 from daemon.node.templates import files
@@ -236,17 +236,19 @@ async def test_each_token_is_renewed_at_its_own_time(tmp_path):
     hour, now_ns = 3600 * SECOND, 0
     short, long = Identity(name="short", ttl_ns=hour), Identity(name="long", ttl_ns=24 * hour)
 
-    async def sign(_alloc_id, _task):
+    async def sign(_alloc_id, _task, allow_stale):
         return {"short": "a", "long": "b"}
 
     def agent():
         deps = Stub(watcher=Stub(tokens=sign), random_=random.Random(1), now_ns=lambda: now_ns)
-        return IdentityHook(Stub(name="web", deps=deps, placed=lambda: Stub(alloc=Stub(id="id"))))
+        return IdentityHook(
+            Stub(name="web", deps=deps, has_delivered=True, placed=lambda: Stub(alloc=Stub(id="id")))
+        )
 
-    renew_ns = {}
-    await agent().renew((short, long), None, renew_ns)
+    delivered = Delivered()
+    await agent().renew((short, long), None, delivered)
     now_ns = hour * 6 // 10
-    assert await agent().wait_until_due((short, long), renew_ns) == [short], (
+    assert await agent().wait_until_due((short, long), delivered.renew_ns) == [short], (
         "an agent that starts does not wait anew"
     )
 

@@ -430,6 +430,16 @@ async def test_frozen_supervisor_is_bounded(tmp_path, monkeypatch):
         )
 
 
+async def test_a_hung_supervisor_is_replaced_and_its_tasks_continue(tmp_path, monkeypatch):
+    monkeypatch.setattr("plugins.helpers.watchdog.SAMPLE_S", 0.1)
+    async with supervised(tmp_path) as client:
+        task = await client.start(spec_of(tmp_path, "t", "sleep 1000"))
+        hung = client.pid
+        os.kill(hung, signal.SIGSTOP)
+        found = await client.recover("t")
+        assert client.pid != hung and (found.pid, found.exit) == (task.pid, None)
+
+
 async def test_a_frozen_supervisor_at_start_is_named(tmp_path, monkeypatch):
     async with supervised(tmp_path) as client:
         monkeypatch.setattr("plugins.supervisor.keeper.CONNECT_S", 0.5)

@@ -39,6 +39,7 @@ LEAST = {
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
+        Agent.SuspendTasks
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
         Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -148,7 +149,7 @@ def disarm(dispatcher):
             return await (answer_without_effect if call.bearer or not real else real)(request, call)
 
         if (
-            (NEEDS[name] != "no token" or name == "Agent.Diagnose")
+            (NEEDS[name] != "no token" or operation.served_by == "agent")
             and name != "ACL.Check"
             and operation.served_by != "node"
         ):

@@ -83,7 +83,8 @@ async def test_they_go_with_their_allocation(kit, end):
     (alloc,) = kit.allocs("web")
     if end == "lost":
         kit.server.leader.nodes.heartbeats.expiry_s = 0.1
-        await kit.until("it to be gone", lambda: not kit.server.context.state.services.of_alloc(alloc.id))
+        await kit.until("it to be lost", lambda: kit.allocs("web")[0].client_status == ClientStatus.LOST)
+        assert not await named(kit)
         return
     await offer(
         kit, node, alloc, instance(alloc), status=ClientStatus("failed" if end == "failed" else "complete")

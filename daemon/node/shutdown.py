@@ -1,0 +1,112 @@
+"""Stops all tasks in order before the machine shuts down, without the servers.
+
+Theory: the allocations of services do not end. Their tasks stop as for a restart, and wait until the suspension is
+over. That is not stored, so the next agent starts them, with or without servers. Batch work fails, and so follows its
+`reschedule` block. Once all has stopped, the node sends no heartbeats, so that servers treat it as switched off.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from daemon.aio.scope import Scope
+from daemon.api.agent import AGENT_SUSPEND, SuspendRequest, SuspendResponse
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobType
+from daemon.node import ordering
+from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.rpc.dispatch import Call, handles
+
+_POLL_S = 0.1
+#: for open requests and for the driver, besides the delays and timeouts of the job.
+_GRACE_S = 45.0
+
+
+def _stage(runner: AllocRunner) -> int:
+    """System jobs serve the others until these have stopped, and CSI plugins serve all."""
+    if runner.placed.group.csi_plugin_ids:
+        return 2
+    return 1 if runner.placed.job.type is JobType.SYSTEM else 0
+
+
+def _next_to_stop(running: list[AllocRunner]) -> list[AllocRunner]:
+    stage = min(map(_stage, running))
+    due = [runner for runner in running if _stage(runner) == stage]
+    needed = {
+        (runner.placed.job.key, name)
+        for runner in due
+        for name in ordering.needs(runner.placed.job, runner.placed.group)
+    }
+    # two versions of a job may need each other's groups
+    return [
+        runner for runner in due if (runner.placed.job.key, runner.placed.group.name) not in needed
+    ] or due
+
+
+class Shutdown:
+    """Owned by the node agent. `set_absent`: stops or resumes the heartbeats."""
+
+    def __init__(self, runners: Mapping[str, AllocRunner], set_absent: Callable[[bool], None]) -> None:
+        self._runners = runners
+        self._set_absent = set_absent
+        self._scope = Scope("shutdown")
+        self._suspension: asyncio.Task[None] | None = None
+        self._is_over = asyncio.Event()
+
+    @handles(AGENT_SUSPEND)
+    async def handle(self, request: SuspendRequest, call: Call) -> SuspendResponse:
+        """Begin or end the suspension, and return at once."""
+        was_suspended = self._suspension is not None
+        if request.undo:
+            self._undo()
+        else:
+            self._begin()
+        return SuspendResponse(
+            index=1,
+            was_suspended=was_suspended,
+            is_over=self._is_over.is_set(),
+            running=sum(not runner.is_at_rest for runner in self._runners.values()),
+        )
+
+    async def stop_tasks(self) -> None:
+        """Returns when all have stopped, or have had their time."""
+        self._begin()
+        await self._is_over.wait()
+
+    def _begin(self) -> None:
+        self._suspension = self._suspension or self._scope.keep("shutdown", self._suspend)
+
+    def _undo(self) -> None:
+        if self._suspension is None:
+            return
+        self._suspension.cancel()
+        self._suspension = None
+        self._is_over.clear()
+        self._set_absent(False)
+        for runner in self._runners.values():
+            runner.unsuspend()
+
+    async def _suspend(self) -> None:
+        """Runs until it is cancelled, because further allocations may arrive."""
+        now_s = asyncio.get_running_loop().time
+        deadlines_s: dict[str, float] = {}
+        while True:
+            running = [
+                runner
+                for alloc_id, runner in self._runners.items()
+                if not runner.is_at_rest and (alloc_id not in deadlines_s or now_s() < deadlines_s[alloc_id])
+            ]
+            if not running:
+                self._set_absent(True)
+                self._is_over.set()
+            for runner in _next_to_stop(running) if running else ():
+                if runner.alloc_id not in deadlines_s:
+                    deadlines_s[runner.alloc_id] = (
+                        now_s() + runner.placed.group.stop_limit_ns / NS_PER_S + _GRACE_S
+                    )
+                    runner.suspend()
+            await asyncio.sleep(_POLL_S)
+
+    async def close(self) -> None:
+        await self._scope.close()

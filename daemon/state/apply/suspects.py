@@ -1,0 +1,65 @@
+"""Apply: removes the service instances on silent nodes that must get no traffic any more. Pure.
+
+Theory: a silent node's tasks usually still run, so its instances stay in the table as a last resort for the mesh and
+for routes. The node cannot withdraw them. So the entry that stops or replaces an allocation, or gives its volume to
+another node, does that.
+"""
+
+from __future__ import annotations
+
+from daemon.model.alloc import NODE_LOST, Allocation
+from daemon.model.enums import ClientStatus, JobType
+from daemon.model.job import Job
+from daemon.state.apply import volumes
+from daemon.state.apply.draft import Draft
+
+
+def withdraw_dismissed(draft: Draft) -> None:
+    """Call it after the rule of an entry."""
+    tables = draft.tables
+    concerns_all = "volumes" in draft.written
+    on_changed_nodes = {
+        (row[0].namespace, row[0].job_id)
+        for node_id in draft.node_ids
+        for row in tables.services.of_node(node_id)
+    }
+    silent = tables.services.silent
+    for key in sorted(silent if concerns_all else silent.keys() & (on_changed_nodes | draft.job_keys)):
+        job = tables.jobs.get(key)
+        newest: dict[tuple[str, str], int] = {}
+        for other in tables.allocs.by_job(key, brief=True):
+            slot = _slot(job, other)
+            newest[slot] = max(newest.get(slot, 0), other.create_index)
+        for alloc_id in sorted(silent[key]):
+            alloc = tables.allocs.bare(alloc_id)
+            if job is None or alloc is None or _is_dismissed(draft, job, alloc, newest[_slot(job, alloc)]):
+                draft.put_services(alloc_id, ())
+
+
+def withdraw_lost(draft: Draft, node_id: str) -> None:
+    """A node has returned, and will stop the lost allocations that were not revived."""
+    for row in sorted(draft.tables.services.of_node(node_id), key=lambda row: row[0].alloc_id):
+        alloc = draft.tables.allocs.bare(row[0].alloc_id)
+        if alloc is not None and alloc.client_terminal:
+            draft.put_services(alloc.id, ())
+
+
+def _slot(job: Job | None, alloc: Allocation) -> tuple[str, str]:
+    """What a replacement has in common with it."""
+    is_nodewise = job is not None and job.type in (JobType.SYSTEM, JobType.SYSBATCH)
+    return alloc.name, alloc.node_id if is_nodewise else ""
+
+
+def _is_dismissed(draft: Draft, job: Job, alloc: Allocation, newest_index: int) -> bool:
+    node = draft.tables.nodes.get(alloc.node_id)
+    if node is None or (alloc.server_terminal and alloc.desired_description != NODE_LOST):
+        return True
+    # the scheduler has not dealt with it yet, and its node would not register it again
+    if alloc.client_status not in (ClientStatus.LOST, ClientStatus.UNKNOWN):
+        return False
+    if alloc.next_allocation or newest_index > alloc.create_index or alloc.desired_transition.migrate:
+        return True
+    group = job.group(alloc.task_group)
+    if job.stop or group is None or alloc.index >= group.count or group.self_stop_limit_ns is not None:
+        return True
+    return bool(volumes.refused(draft, job, group, alloc.node_id, alloc.index))
