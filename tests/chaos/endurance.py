@@ -27,13 +27,11 @@ _QUICK = "-var start_s=0"
 
 
 @contextmanager
-def _quick_shop(cluster: Cluster) -> Iterator[None]:
+def _booting(cluster: Cluster, name: str) -> Iterator[None]:
     with cluster.operation("deploy"):
         cluster.encamp(run_shop(cluster, _QUICK))
-    try:
+    with cluster.fault(name, interrupts=JOBS):
         yield
-    finally:
-        cluster.insist(run_shop(cluster))
 
 
 def _boot(cluster: Cluster, machines: list[Machine]) -> None:
@@ -63,7 +61,7 @@ def _await_whole(cluster: Cluster) -> None:
 
 def cold_starts(cluster: Cluster) -> None:
     """All machines lose power, three times."""
-    with _quick_shop(cluster), cluster.fault("blackout", interrupts=JOBS):
+    with _booting(cluster, "blackout"):
         for _ in range(3):
             at_once(Machine.lose_power, cluster.machines)
             _boot(cluster, cluster.machines)
@@ -72,7 +70,7 @@ def cold_starts(cluster: Cluster) -> None:
 
 def boot_alone(cluster: Cluster) -> None:
     """All machines lose power, and for a while only that of the database returns."""
-    with _quick_shop(cluster), cluster.fault("boot-alone", interrupts=JOBS):
+    with _booting(cluster, "boot-alone"):
         machine = cluster.host_of("db")
         if machine not in cluster.hosts_of("shop"):
             raise Refusal("the database's machine has no instance of the shop")
@@ -84,7 +82,7 @@ def boot_alone(cluster: Cluster) -> None:
 
 def switch_off(cluster: Cluster) -> None:
     """The machines shut down in turn, that of the database last, and so without a quorum."""
-    with _quick_shop(cluster), cluster.fault("switch-off", interrupts=JOBS):
+    with _booting(cluster, "switch-off"):
         last = cluster.host_of("db")
         for machine in sorted(cluster.machines, key=lambda machine: machine is last):
             machine.shut_down()
@@ -98,7 +96,7 @@ def switch_off(cluster: Cluster) -> None:
 
 def power_cuts(cluster: Cluster) -> None:
     """One machine or all lose power at random moments of deployments, moves and boots."""
-    with _quick_shop(cluster), cluster.fault("power-cuts", interrupts=JOBS):
+    with _booting(cluster, "power-cuts"):
         for _ in range(_CUTS):
             machines = random.choice(
                 [cluster.machines, [cluster.host_of("db")], random.sample(cluster.machines, 1)]
@@ -130,7 +128,7 @@ def _begin_something(cluster: Cluster, machines: list[Machine]) -> None:
 def damaged_files(cluster: Cluster) -> None:
     """In turn, each unsynced file is emptied, truncated and removed while its machine is off."""
     done = set()
-    with _quick_shop(cluster), cluster.fault("damaged-files", interrupts=JOBS):
+    with _booting(cluster, "damaged-files"):
         while True:
             at_once(Machine.sync, cluster.machines)
             at_once(Machine.lose_power, cluster.machines)

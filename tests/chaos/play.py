@@ -90,6 +90,10 @@ def _servers_respond(cluster: Cluster) -> bool:
 
 def _resolves_alerts(cluster: Cluster) -> bool:
     timeline = cluster.timeline
+    # otherwise the message about a fault could arrive in the next round, where it has no cause
+    for step in timeline.steps:
+        if step.is_fault and step.end_s - step.start_s >= checks.NOTICEABLE_S:
+            pause(max(0, step.start_s + _WATCH_S - timeline.now_s()))
     if wait_until(lambda: not checks.open_alerts(timeline.messages), _RESOLVE_S):
         return True
     for alert in checks.open_alerts(timeline.messages):

@@ -83,7 +83,9 @@ def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
 @_volume_argument
 @option("-snapshot", default="", metavar="ID", help="The snapshot to restore. Default: the newest.")
 @option("-node", default="", metavar="NODE", help="Restore on this node.", shell_complete=complete.nodes)
-@option("-force", is_flag=True, help="Restore although the volume's node is unreachable.")
+@option(
+    "-force", is_flag=True, help="Restore although the volume's node is unreachable. Power that off first."
+)
 @_detach_option
 @with_session
 def restore(session: Session, volume: str, snapshot: str, node: str, force: bool, detach: bool) -> None:
@@ -92,6 +94,10 @@ def restore(session: Session, volume: str, snapshot: str, node: str, force: bool
     The replaced data stays until you delete it.
     """
     session.call(api.VOLUME_RESTORE, id=volume, snapshot=snapshot, node_id=node, force=force)
+    if force:
+        session.console.warn(
+            "if the volume's old machine is only cut off, power it off: its job may go on writing there"
+        )
     follow(session, volume, detach=detach)
 
 

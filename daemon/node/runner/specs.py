@@ -45,8 +45,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     policy: RestartPolicy = RestartPolicy()
     #: the task shall run for ever: it also restarts after a successful end.
     on_success: bool = True
-    #: it is a prestart or poststart task of a service. Every replacement runs it again, so it can be repeated.
-    prepares_service: bool = False
+    #: it belongs to a service, so every replacement runs it again.
+    is_repeatable: bool = False
     #: "": the driver's default.
     kill_signal: str = ""
     kill_timeout_ns: int = 5_000_000_000
@@ -140,7 +140,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         waits_for_checks=task.lifecycle is not None and task.lifecycle.wait_for_checks,
         policy=task.restart_policy or group.restart_policy,
         on_success=runs_for_ever(job, group, role),
-        prepares_service=role in (Role.PRESTART, Role.POSTSTART) and _is_service(job, group),
+        is_repeatable=role is not Role.POSTSTOP and _is_service(job, group),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,

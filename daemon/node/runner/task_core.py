@@ -249,10 +249,10 @@ class TaskCore:
         return self._wind_down(now_ns)
 
     def _exited(self, input: i.Exited, now_ns: int) -> list[Effect]:
-        # a power cut is no failure; but a batch task may have done its work, so its policy decides
-        is_repeatable = self.spec.on_success or self.spec.prepares_service
-        is_cut_short = input.rebooted and bool(input.result.error) and is_repeatable
-        if is_cut_short and self.record.phase == Phase.RUNNING:
+        # a power cut is no failure, whatever exit code an engine invents for it. But a batch task may have done its
+        # work, so its policy decides
+        is_unfinished = self.spec.on_success or (self.spec.is_repeatable and not input.result.successful)
+        if input.rebooted and is_unfinished and self.record.phase == Phase.RUNNING:
             return self._restarted(now_ns, task_events.REBOOTED, After.LAUNCH)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)

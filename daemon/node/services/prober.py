@@ -21,6 +21,8 @@ OnResult = Callable[[str, Result], None]
 RunScript = Callable[[Probe], Coroutine[None, None, Result]]
 #: seconds until the thread has ended.
 _END_S = 5.0
+#: how often an eager check is tried, and for how long.
+_EAGER_EVERY_S, _EAGER_FOR_S = 0.7, 60.0
 
 
 class Prober:
@@ -82,29 +84,39 @@ class Prober:
             del self._running[alloc_id]
 
     async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult, run_script: RunScript) -> None:
-        from daemon.node.services.probe import run  # a node without checks needs no HTTP client
-
         assert self._agent_loop is not None
+        now_s = asyncio.get_running_loop().time
         starting_s = probe.start_period_s
-        await asyncio.sleep((probe.start_interval_s or probe.interval_s) / 2)
+        eager_until_s = now_s() + _EAGER_FOR_S if probe.is_eager else 0.0
+        due_s = now_s() + (probe.start_interval_s or probe.interval_s) / 2
         while True:
-            try:
-                if probe.type == "script":
-                    started = asyncio.run_coroutine_threadsafe(run_script(probe), self._agent_loop)
-                    result = await asyncio.wrap_future(started)
-                else:
-                    result = await run(probe)
-            except Exception as error:
-                # a check that stopped running would keep its last result for ever
-                result = Result(
-                    good=False, output=f"the check could not be run: {error!r}", is_inconclusive=True
-                )
+            is_early = now_s() + _EAGER_EVERY_S < min(due_s, eager_until_s)
+            await asyncio.sleep(_EAGER_EVERY_S if is_early else due_s - now_s())
+            result = await self._run(probe, run_script)
+            if is_early and not result.good:
+                continue
             try:
                 self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:
                 return  # the agent's loop is closed
-            starting_s = 0.0 if result.good else starting_s - probe.start_interval_s
-            await asyncio.sleep(probe.start_interval_s if starting_s > 0 else probe.interval_s)
+            starting_s -= probe.start_interval_s
+            if result.good:
+                starting_s = eager_until_s = 0.0
+            due_s = now_s() + (probe.start_interval_s if starting_s > 0 else probe.interval_s)
+
+    async def _run(self, probe: Probe, run_script: RunScript) -> Result:
+        from daemon.node.services.probe import run  # a node without checks needs no HTTP client
+
+        assert self._agent_loop is not None
+        try:
+            if probe.type == "script":
+                return await asyncio.wrap_future(
+                    asyncio.run_coroutine_threadsafe(run_script(probe), self._agent_loop)
+                )
+            return await run(probe)
+        except Exception as error:
+            # a check that stopped running would keep its last result for ever
+            return Result(good=False, output=f"the check could not be run: {error!r}", is_inconclusive=True)
 
     # in the agent's loop
 

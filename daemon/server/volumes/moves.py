@@ -135,7 +135,7 @@ class Planner:
         if away and not force:
             raise Conflict(
                 f'volume "{volume.name}" was not restored: {away}, and may have newer data. -force restores it on '
-                "another node; the job may still run on the old copy until its node reconnects"
+                "another node. Power the old machine off first, or the job may go on writing to the old copy there"
             )
         volumes, slots = together(self.state, volume)
         node = node or (None if away else self.state.node(volume.node_id))

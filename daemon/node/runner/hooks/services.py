@@ -59,6 +59,8 @@ class ServiceHook:
         self._post = post
         # what passed before a reboot says nothing about the tasks that start after it
         self.checks = Checks({} if deps.rebooted else core.record.checks)
+        #: its clients have been waiting since the machine went down.
+        self._is_eager = deps.rebooted and core.record.started
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._registrations: tuple[Registration, ...] = ()
@@ -171,7 +173,7 @@ class ServiceHook:
         )
         self._deps.prober.set_checks(
             self._core.spec.alloc_id,
-            {id_: each.probe for id_, each in wanted.items()},
+            {id_: replace(each.probe, is_eager=self._is_eager) for id_, each in wanted.items()},
             self._on_result,
             self._run_script,
         )
