@@ -31,6 +31,7 @@ from daemon.node.migration import Migration
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
+from daemon.node.templates.watcher import Watcher
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.volumes.steps import Steps
 from daemon.rpc.failover import Failover
@@ -256,6 +257,18 @@ BUGS = {
     ),
     "keep replaced instances in a route": Bug(
         routes, "backends_of", _keep_upstreams, "route-to-superseded-volume", 20, "mixed_alone"
+    ),
+    "try no suspected instance": Bug(
+        Draft,
+        "_suspects",
+        lambda real: lambda *_: [],
+        "route-without-instance",
+        60,
+        "mixed_alone",
+        first_seed=43,
+    ),
+    "read no variable without a leader": Bug(
+        Watcher, "ask_any_server", lambda real: _nothing, "no-restart", 60, "mixed", first_seed=55
     ),
     "report no job": Bug(
         conditions, "of_jobs", _without_alerts_of("job"), "nobody was told", 1, "alerts_short"

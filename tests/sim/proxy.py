@@ -16,7 +16,7 @@ _WAIT_S = 10
 
 
 class SimProxy:
-    def __init__(self, node, services):
+    def __init__(self, node, services=()):
         """`services`: the upstreams that the node has in the mesh."""
         self.name = node.name
         self._world = node.world

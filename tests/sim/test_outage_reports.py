@@ -167,8 +167,15 @@ async def test_a_replacement_that_hangs_in_its_prestart_task(user):
     await on_call.is_told(JOB, "prestart task 'prestart' has not ended", severity="critical")
 
 
+async def reboot(user):
+    """After a mere crash, the task would restart with the files that it has."""
+    node = user.node_of(user.app, 0)
+    node.reboot()
+    user.cluster.faults.boot(node)
+
+
 @thorough
-@pytest.mark.parametrize("replacement", [crash, drain, stop_allocation])
+@pytest.mark.parametrize("replacement", [reboot, drain, stop_allocation])
 @story(SINGLE)
 async def test_a_replacement_that_lacks_its_variable(user, replacement):
     on_call = await OnCall.begin(user)

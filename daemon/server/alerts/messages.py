@@ -44,10 +44,12 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             if len(explained) > _EXPLAINED:
                 lines = lines[:_FEW_LINES]
             if alert.kind == "job" and answer.failures:
-                lines = (
-                    *lines[: _LINES - 1],
-                    f"Latest failure: {answer.failures[0].subject}: {answer.failures[0].message}",
-                )
+                # two, because the latest may only follow from the other, as a failed check does from a crash
+                failures = [
+                    f"{label} failure: {failure.subject}: {failure.message}"
+                    for label, failure in zip(("Latest", "Earlier"), answer.failures, strict=False)
+                ]
+                lines = (*lines[: _LINES - len(failures)], *failures)
         lines = lines[:_LINES]
         if alert.job_id and alert.status != "resolved":
             lines = (

@@ -542,7 +542,10 @@ def test_a_task_that_is_gone_after_a_crash_counts_as_failed_but_not_after_a_rebo
         (True, True, ExitResult(error="unknown"), 0),
         (False, True, ExitResult(error="unknown"), 1),
         (True, False, ExitResult(error="unknown"), 1),
-        (True, True, ExitResult(exit_code=3), 1),
+        # what Docker says after a power loss, and what a service may say to the signal of a shutdown
+        (True, True, ExitResult(exit_code=255), 0),
+        (True, True, ExitResult(exit_code=0), 0),
+        (True, False, ExitResult(exit_code=255), 1),
     ],
 )
 def test_a_service_that_a_power_cut_ended_has_not_failed(rebooted, for_ever, result, failures):

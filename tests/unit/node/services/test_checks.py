@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.model.policies import SECOND
 from daemon.model.service import Check, CheckRestart, Health
@@ -158,24 +160,39 @@ def test_a_check_that_does_not_verify_leaves_the_others_alone():
     assert not loose.check_hostname and strict.check_hostname and strict.verify_mode.name == "CERT_REQUIRED"
 
 
-async def test_a_check_is_first_run_after_half_its_interval_and_then_at_each(monkeypatch):
+@pytest.mark.parametrize(
+    ("is_eager", "expected"),
+    [
+        (False, [(1, False), (3, True), (5, True)]),
+        (True, [(1, False), (1.7, True), (3.7, True), (5.7, True)]),
+    ],
+)
+async def test_a_check_runs_after_half_its_interval_and_an_eager_one_only_passes_sooner(
+    monkeypatch, is_eager, expected
+):
     waits, results = [], []
 
     async def sleep(seconds):
         waits.append(seconds)
-        if len(waits) == 3:
+        if sum(waits) > 6:
             raise asyncio.CancelledError
 
     async def run(_probe):
-        return GOOD
+        return Result(good=sum(waits) > 1.5)
 
+    loop = SimpleNamespace(time=lambda: sum(waits), call_soon_threadsafe=lambda call, *given: call(*given))
     made = prober.Prober()
-    made._agent_loop = asyncio.get_running_loop()
+    made._agent_loop = loop
     monkeypatch.setattr("daemon.node.services.probe.run", run)
-    monkeypatch.setattr(prober, "asyncio", type("Clock", (), {"sleep": staticmethod(sleep)}))
+    monkeypatch.setattr(prober, "asyncio", SimpleNamespace(sleep=sleep, get_running_loop=lambda: loop))
     with pytest.raises(asyncio.CancelledError):
-        await made._repeat("a", PROBE, lambda *found: results.append(found), None)
-    assert waits == [1, 2, 2]
+        await made._repeat(
+            "a",
+            replace(PROBE, is_eager=is_eager),
+            lambda _, result: results.append((round(sum(waits), 1), result.good)),
+            None,
+        )
+    assert results == expected
 
 
 def test_an_edited_check_of_a_listed_instance_keeps_it_listed_and_holds_up_the_deployment():
