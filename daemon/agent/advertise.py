@@ -34,7 +34,8 @@ def check_addresses(config: AgentConfig) -> None:
         if is_missing(address := config.listens_on(service)):
             raise Unavailable(
                 f"this machine does not have the address {address}, at which this server listens. If its address has "
-                "changed, run `sudo encamp cluster set-address` here"
+                "changed, run `sudo encamp cluster set-address` here. If it is the only server, first run that on "
+                "its nodes, with the new address"
             )
 
 

@@ -142,5 +142,7 @@ def add(path: str, name: str, invitation: Invitation, *, replace: bool = False) 
             context.tls["ca-cert"] = os.path.abspath(os.path.join(os.path.dirname(path), f"{chosen}.ca.pem"))
             with open(context.tls["ca-cert"], "w") as file:
                 file.write(invitation.ca)
+                file.flush()
+                os.fsync(file)
         found.contexts[chosen] = context
     return chosen

@@ -104,6 +104,9 @@ def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Alloc
         has_failed = alloc.client_status == ClientStatus.FAILED and not alloc.server_terminal
         if has_failed and not is_rescheduled(group, alloc):
             return Unmet(f"its allocation {alloc.id[:8]} has failed", is_final=True)
+        is_drained = alloc.desired_transition.migrate_disable_placement and alloc.client_terminal
+        if is_drained and not _is_done(alloc):
+            return Unmet(f"a drain or shutdown has cut off its allocation {alloc.id[:8]}", is_final=True)
     if job.status == JobStatus.DEAD:
         return Unmet(f"its job has finished with {done} of {needed} complete", is_final=True)
     return Unmet(f"{done} of {needed} complete")

@@ -38,9 +38,9 @@ def eval_input(
     deployment = state.latest_deployment(namespace, job_id)
     if allocs and not is_batch:
         is_unfinished = deployment is not None and deployment.status != DeploymentStatus.SUCCESSFUL
-        allocs = _that_matter(
-            allocs, with_vacancies=is_unfinished and job is not None and job.type == JobType.SERVICE
-        )
+        has_disks = job is not None and any(group.ephemeral_disk.is_inherited for group in job.task_groups)
+        is_service = job is not None and job.type == JobType.SERVICE
+        allocs = _that_matter(allocs, with_vacancies=is_service and (is_unfinished or has_disks))
     in_use = {alloc.job_version for alloc in allocs}
     if deployment is not None and deployment.scaled_groups and (stable := newest_stable(versions[1:])):
         in_use.add(stable.version)
@@ -120,7 +120,8 @@ def _that_matter(allocs: tuple[Allocation, ...], *, with_vacancies: bool) -> tup
     """Without the allocations that no rule needs any more.
 
     If an allocation was replaced while its node was disconnected, its whole chain of replacements stays.
-    `with_vacancies`: a deployment may hold back all placements but replacements, which need their predecessors.
+    `with_vacancies`: a deployment may hold back all placements but replacements, which need their predecessors. So
+    do those that inherit a disk.
     """
     links: set[str] = set()
     if any(alloc.away_since_ns and alloc.next_allocation for alloc in allocs):

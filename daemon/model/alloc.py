@@ -41,6 +41,11 @@ class DesiredTransition(Wire, frozen=True, kw_only=True):
     batch_size: int = 0
 
     @property
+    def is_cut_off(self) -> bool:
+        """For batch work: whether the shutdown of its machine ends it."""
+        return self.migrate and self.reschedule and not self.by_user
+
+    @property
     def is_order(self) -> bool:
         """True after `alloc stop`, which does not ask the disruption budget."""
         return self.by_user and not self.batch_size

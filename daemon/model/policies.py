@@ -126,6 +126,11 @@ class EphemeralDisk(Wire, frozen=True, kw_only=True):
     sticky: bool = False
     migrate: bool = False
 
+    @property
+    def is_inherited(self) -> bool:
+        """Whether a replacement gets its data, at least on the same node."""
+        return self.sticky or self.migrate
+
 
 class PeriodicConfig(Wire, frozen=True, kw_only=True):
     """Launches by a cron schedule.

@@ -68,6 +68,7 @@ from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.volumes.site import Site
 from daemon.node.watch import Watch
+from daemon.rpc.timeouts import EXPIRY_S
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
@@ -266,7 +267,7 @@ class NodeAgent:
             identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz
         )
         self._migration = Migration(identity, self._server, self.runners, self._machine)
-        self._lookup = Lookup(identity, self._server)
+        self._lookup = Lookup(identity, self._server, lambda: self._allocations.instances())
         self._standby = Standby(config, self._lookup, self.runners.values)
         self.names = self._standby.names
         self._collector = Collector(
@@ -339,6 +340,8 @@ class NodeAgent:
             random_=self._random,
             consul=lambda: self.names.consul.agent if self.names.consul else None,
             serve_api=self._serve_api,
+            is_cut_off=lambda: self._heartbeat.silent_s > EXPIRY_S,
+            drained_namesake=self._allocations.drained_namesake,
             has_run=self._allocations.has_run,
         )
 
@@ -450,8 +453,9 @@ class NodeAgent:
             await self._allocations.end_tasks()
         has_work = self.ingress is not None or any(not each.done.is_set() for each in self.runners.values())
         keeps_work = has_work and not kill_tasks and not self._reporter.is_mute
-        if keeps_work and await in_thread(self._machine.is_shutting_down):
+        if keeps_work and await asyncio.to_thread(self._machine.is_shutting_down):
             await self.shutdown.stop_tasks()
+            await self._allocations.report_ends()
             keeps_work = False
         await self.shutdown.close()
         await self._loops.close()

@@ -9,10 +9,11 @@ from collections.abc import Collection, Sequence
 from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import KILL_TIMEOUT_MAX_S, Job
 from daemon.model.route_changes import shared_resource
+from daemon.model.service import ServiceInstance
 from daemon.model.volume import DynamicVolume
 from daemon.node import ordering
 from daemon.node.collector import Collector
@@ -128,6 +129,24 @@ class Allocations:
 
         same = (runner for runner in self.runners.values() if version(runner.placed) == version(placed))
         return placed.job.stable or any(runner.core.tasks[task].record.state.started_at_ns for runner in same)
+
+    def instances(self) -> list[ServiceInstance]:
+        """Those of all services on this node."""
+        return [instance for runner in self.runners.values() for instance in runner.instances]
+
+    def drained_namesake(self, placed: Placed) -> str:
+        """For a system job, whose new allocations name no predecessor: its last one here, if a drain ended that."""
+        if placed.job.type is not JobType.SYSTEM:
+            return ""
+        ended = (runner.placed for runner in self.runners.values() if runner.done.is_set())
+        of_job = (
+            each.alloc
+            for each in ended
+            if each.job.key == placed.job.key and each.job.create_index == placed.job.create_index
+        )
+        namesakes = [alloc for alloc in of_job if alloc.name == placed.alloc.name]
+        last = max(namesakes, key=lambda alloc: alloc.create_index, default=None)
+        return last.id if last is not None and last.desired_transition.migrate else ""
 
     def lives(self, alloc_id: str) -> bool:
         """Whether an allocation is on this node and has not ended."""
@@ -255,6 +274,10 @@ class Allocations:
             )
             await self.deps.csi.unmounted(_END_GRACE_S)
         await self._end(list(self.runners.values()))
+        await self.report_ends()
+
+    async def report_ends(self) -> None:
+        """Tell the servers of the last states, if they respond in time."""
         try:
             await asyncio.wait_for(self._reporter.flush(), _FLUSH_S)
         except TimeoutError:

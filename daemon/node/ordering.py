@@ -50,7 +50,7 @@ async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boo
         return not here or any(_is_ready(each, condition, boot_ns) for each in here)
 
     wanted = needs(job, runner.placed.group).items()
-    await _until(lambda: runner.is_leaving or all(is_met(*each) for each in wanted), RESUME_MAX_S)
+    await until(lambda: runner.is_leaving or all(is_met(*each) for each in wanted), RESUME_MAX_S)
 
 
 def _is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:
@@ -73,10 +73,10 @@ async def await_dependents(
     limit_s = (
         sum({each.placed.group.name: each.placed.group.stop_limit_ns for each in first}.values()) / NS_PER_S
     )
-    await _until(lambda: all(each.done.is_set() for each in first), limit_s)
+    await until(lambda: all(each.done.is_set() for each in first), limit_s)
 
 
-async def _until(holds: Callable[[], bool], limit_s: float) -> None:
+async def until(holds: Callable[[], bool], limit_s: float) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(limit_s):
             while not holds():  # noqa: ASYNC110 - rare and short, so runners need no event for each change

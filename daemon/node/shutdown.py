@@ -19,8 +19,6 @@ from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.rpc.dispatch import Call, handles
 
 _POLL_S = 0.1
-#: for open requests and for the driver, besides the delays and timeouts of the job.
-_GRACE_S = 45.0
 
 
 def _stage(runner: AllocRunner) -> int:
@@ -44,6 +42,16 @@ def _next_to_stop(running: list[AllocRunner]) -> list[AllocRunner]:
     ] or due
 
 
+async def _stop(runner: AllocRunner) -> None:
+    """A poststop task may run for any time, so it is stopped too when the allocation's time is over."""
+    limit_s = runner.placed.group.stop_limit_ns / NS_PER_S
+    for force in (False, True):
+        runner.suspend(force=force)
+        await ordering.until(lambda: runner.is_at_rest, limit_s)
+        if runner.is_at_rest:
+            return
+
+
 class Shutdown:
     """Owned by the node agent. `set_absent`: stops or resumes the heartbeats."""
 
@@ -59,7 +67,7 @@ class Shutdown:
         """Begin or end the suspension, and return at once."""
         was_suspended = self._suspension is not None
         if request.undo:
-            self._undo()
+            await self._undo()
         else:
             self._begin()
         return SuspendResponse(
@@ -77,11 +85,12 @@ class Shutdown:
     def _begin(self) -> None:
         self._suspension = self._suspension or self._scope.keep("shutdown", self._suspend)
 
-    def _undo(self) -> None:
+    async def _undo(self) -> None:
         if self._suspension is None:
             return
-        self._suspension.cancel()
-        self._suspension = None
+        suspension, self._suspension = self._suspension, None
+        suspension.cancel()
+        await asyncio.wait([suspension])
         self._is_over.clear()
         self._set_absent(False)
         for runner in self._runners.values():
@@ -89,24 +98,22 @@ class Shutdown:
 
     async def _suspend(self) -> None:
         """Runs until it is cancelled, because further allocations may arrive."""
-        now_s = asyncio.get_running_loop().time
-        deadlines_s: dict[str, float] = {}
-        while True:
-            running = [
-                runner
-                for alloc_id, runner in self._runners.items()
-                if not runner.is_at_rest and (alloc_id not in deadlines_s or now_s() < deadlines_s[alloc_id])
-            ]
-            if not running:
-                self._set_absent(True)
-                self._is_over.set()
-            for runner in _next_to_stop(running) if running else ():
-                if runner.alloc_id not in deadlines_s:
-                    deadlines_s[runner.alloc_id] = (
-                        now_s() + runner.placed.group.stop_limit_ns / NS_PER_S + _GRACE_S
-                    )
-                    runner.suspend()
-            await asyncio.sleep(_POLL_S)
+        stops: dict[str, asyncio.Task[None]] = {}
+        async with Scope("stops") as scope:
+            while True:
+                over = {alloc_id for alloc_id, stop in stops.items() if stop.done()}
+                running = [
+                    each
+                    for each in self._runners.values()
+                    if not each.done.is_set() and each.alloc_id not in over
+                ]
+                if not running:
+                    self._set_absent(True)
+                    self._is_over.set()
+                for runner in _next_to_stop(running) if running else ():
+                    if runner.alloc_id not in stops:
+                        stops[runner.alloc_id] = scope.spawn(_stop(runner), runner.alloc_id)
+                await asyncio.sleep(_POLL_S)
 
     async def close(self) -> None:
         await self._scope.close()

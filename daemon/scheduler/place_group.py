@@ -224,7 +224,7 @@ class GroupPlacer(GroupContext):
 
     def _pick(self, request: Replace) -> int:
         disk = self.group.ephemeral_disk
-        preferred = self.plan.working.row(request.previous.node_id) if disk.sticky or disk.migrate else -1
+        preferred = self.plan.working.row(request.previous.node_id) if disk.is_inherited else -1
         return self._best(self._penalised(request), preferred)
 
     def _best(self, penalised: Sequence[int] = (), preferred: int = -1) -> int:

@@ -80,6 +80,8 @@ class DockerDriver(Driver):
     task_config: ClassVar[type[msgspec.Struct]] = DockerConfig
     plugin_config: ClassVar[type[msgspec.Struct] | None] = DockerSettings
     launcher_class: ClassVar[type[Launcher]] = Launcher
+    #: the engine stops its containers when it restarts.
+    has_daemon: ClassVar[bool] = True
 
     def __init__(self, context: DriverContext) -> None:
         super().__init__(context)
@@ -257,7 +259,9 @@ class DockerDriver(Driver):
                 report=lambda message: self._report(task_id, message),
             )
         self.images.hold(state.image_id, task_id)
-        self._tasks[task_id] = Tracked(self.engine, task_id, state, pump, self.logger)
+        self._tasks[task_id] = Tracked(
+            self.engine, task_id, state, pump, self.logger, has_daemon=self.has_daemon
+        )
 
     def _position(self, name: str) -> Path:
         return self._positions / f"{name}.json"
@@ -336,6 +340,7 @@ class DockerDriver(Driver):
         if tracked.ended is not None:
             return
         container = tracked.state.container_id
+        tracked.may_be_cut_off = False
         signal = signal or await self._stop_signal(container)
         if not await self._send(tracked, signal, timeout_s + REACH_TIMEOUT_S):
             return

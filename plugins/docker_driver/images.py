@@ -25,6 +25,8 @@ from plugins.private import replace_private_file
 
 #: shortest pause before a removal is tried again after the engine was down.
 RETRY_S: Final = 60.0
+#: how long a pull may make no progress if the local image would do.
+_FALL_BACK_S: Final = 15.0
 Report = Callable[[str], None]
 
 
@@ -102,6 +104,8 @@ class Images:
                     f"the node has no image {full_name(name)}{whose}, and pull_policy is never; load the image "
                     "there, or change the policy"
                 )
+            if may_fall_back and found and not is_foreign:
+                activity_timeout_s = min(activity_timeout_s, _FALL_BACK_S)
             try:
                 await self._pull_once(name, await auth(), timeout_s, activity_timeout_s, report)
             except DriverError as error:

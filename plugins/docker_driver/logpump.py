@@ -41,6 +41,8 @@ BELL_PAUSE_S: Final = 0.2
 BELL_PAUSE_READINGS: Final = 4
 #: shortest time before a task's events repeat that output is lost, or that the engine has reported an error.
 TELL_AGAIN_S: Final = 600.0
+#: how long a pump that is closed waits for the write in progress.
+LAST_WRITE_S: Final = 5.0
 NO_READING_STATUS: Final = (500, 501)
 
 
@@ -287,7 +289,13 @@ class LogPump:
         self._file.store(resume.position)
 
     async def _in_pool(self, work: Callable[[], T]) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self.pool, work)
+        running = asyncio.get_running_loop().run_in_executor(self.pool, work)
+        try:
+            return await asyncio.shield(running)
+        except asyncio.CancelledError:
+            # the thread goes on. Until it has stored its position, the next pump would repeat its output
+            await asyncio.wait([running], timeout=LAST_WRITE_S)
+            raise
 
     def close(self) -> None:
         """Close the files. Idempotent."""

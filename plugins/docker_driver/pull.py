@@ -7,6 +7,7 @@ long as data arrives. When the driver closes the stream, the engine cancels the 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -19,6 +20,8 @@ from plugins.driver import DriverError
 REPORT_EVERY_S: Final = 10.0
 _MISSING: Final = ("not found", "does not exist", "no such image", "manifest unknown", "name unknown")
 _DENIED: Final = ("unauthorized", "no basic auth", "authentication required", "denied", "incorrect username")
+#: these count before the other words, which the page of a proxy may contain too.
+_TEMPORARY: Final = re.compile(r"toomanyrequests|(http|status|code):? (429|50[234])\b")
 MB: Final = 1_000_000
 
 
@@ -102,6 +105,8 @@ def pull_error(image: str, text: str, *, has_auth: bool) -> DriverError:
     """The engine's refusal as an error that says what to do; only temporary reasons are recoverable."""
     low = text.lower()
     name = full_name(image)
+    if _TEMPORARY.search(low):
+        return DriverError(f"pull of image {name} failed for now: {text}", recoverable=True)
     if any(word in low for word in _DENIED):
         advice = "check the auth block" if has_auth else "the registry may require an auth block"
         return DriverError(f"pull of image {name} was refused ({advice}): {text}")

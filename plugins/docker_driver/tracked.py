@@ -19,6 +19,7 @@ from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import ended_mono_ns, exit_result
 from plugins.docker_driver.logpump import LogPump
+from plugins.docker_driver.restarts import has_restarted
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import ExitResult, LogConfig
 from plugins.loops import keep_running
@@ -51,7 +52,14 @@ class Tracked:
     """Owned by the driver; `close` ends the tasks that run for it here, not the container."""
 
     def __init__(
-        self, engine: Engine, task_id: str, state: HandleState, pump: LogPump | None, logger: logging.Logger
+        self,
+        engine: Engine,
+        task_id: str,
+        state: HandleState,
+        pump: LogPump | None,
+        logger: logging.Logger,
+        *,
+        has_daemon: bool,
     ) -> None:
         self.engine = engine
         self.task_id = task_id
@@ -60,6 +68,9 @@ class Tracked:
         self.sampler: Sampler | None = None
         self.logger = logger
         self._pump = pump
+        self._was_seen_running = False
+        #: False once the driver stops it, and for an engine without a daemon.
+        self.may_be_cut_off = has_daemon
         self._pumping = (
             asyncio.create_task(
                 keep_running("container logs", pump.run, of=task_id), name=f"docker logs {state.name}"
@@ -130,9 +141,23 @@ class Tracked:
         inspected = await self.engine.inspect(self.state.container_id)
         found = exit_result(inspected)
         if found is None:
+            self._was_seen_running = True
             return None
+        if found.successful and await self._was_cut_off(inspected):
+            found = ExitResult(error="a restart of the Docker engine has stopped the container")
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
+
+    async def _was_cut_off(self, inspected: dict[str, Any]) -> bool:
+        """Raises: EngineDown."""
+        try:
+            return (
+                self._was_seen_running and self.may_be_cut_off and await has_restarted(self.engine, inspected)
+            )
+        except EngineDown:
+            raise
+        except (EngineError, TimeoutError):
+            return False  # a proxy in front of the engine may forbid its events
 
     async def finish_logs(self) -> None:
         """Wait for the remaining output of an exited container. Call it before the container is removed."""

@@ -78,6 +78,7 @@ class PodmanDriver(DockerDriver):
     task_config: ClassVar[type[msgspec.Struct]] = PodmanConfig
     plugin_config: ClassVar[type[msgspec.Struct] | None] = PodmanSettings
     launcher_class = PodmanLauncher
+    has_daemon = False
 
     def __init__(self, context: DriverContext) -> None:
         # the docker driver of this node may have the same engine, where podman offers Docker's socket; it removes all

@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 IDLE_S = 10.0
 _KEY = re.compile(r"[0-9a-f]{24}")
 _SWEEP_S = 0.2
+#: how long systemd waits after its SIGTERM.
+_TERM_S = 90
 
 
 class Refused(Exception):
@@ -123,8 +125,14 @@ class Supervisor:
         running = sum(1 for task in self.tasks.values() if not task.is_over)
         if running:
             log(f"SIGTERM ignored: {running} tasks run here; stop them first, or ask for a forced shutdown")
-        else:
+        self._stop_if_unused(_TERM_S)
+
+    def _stop_if_unused(self, seconds_left: int) -> None:
+        """At a shutdown, the tasks have had the signal too, and the machine waits for this process."""
+        if all(task.is_over for task in self.tasks.values()):
             self.loop.stop()
+        elif seconds_left:
+            self.loop.later(1, lambda: self._stop_if_unused(seconds_left - 1))
 
     def _on_child(self) -> None:
         if self._sweep is None:

@@ -7,11 +7,11 @@ import re
 from collections import defaultdict
 from pathlib import Path
 
-#: synced before they are used. Every other file of the data directory must be dispensable.
+#: synced before they are used, or written by tasks. Every other file of the data directory must be dispensable.
 _SYNCED = re.compile(
     r"server/(log\.db.*|log\.synced|snapshot.*)|.*\.key(ring)?|https\.pem|backups/.*"
     r"|client/(state\.db.*|identity\.json|boot_id|mounts\.json|\w+/table\.synced)"
-    r"|alloc/\*/[^/]+/(local/.*|private/templates)|drivers/docker/images\..*"
+    r"|alloc/\*/[^/]+/(local/.*|tmp/.*|private/templates)|drivers/docker/images\..*"
 )
 _ID = re.compile(r"[0-9a-f-]{16,}")
 

@@ -180,7 +180,7 @@ class SimNodeMachine:
         return self._node.identity
 
     def is_shutting_down(self):
-        return False
+        return self._node.is_shutting_down
 
     def driver_host(self):
         return SimHost()
@@ -221,6 +221,7 @@ class SimNode:
         self._servers = servers
         self._client = None
         self.agent = None
+        self.is_shutting_down = False
         #: a SimProxy, if this is an ingress node.
         self.proxy = None
 

@@ -37,7 +37,9 @@ def quotas(cluster):
         # both are planned while the limit changes
         for id_ in ("wide-0", "wide-1"):
             job = make_job(random, id_, f"{id_} {turn}")
-            world.at(2.95 + 4.0 * turn, users.submit, api.JobRegisterRequest(job=job))
+            world.at(
+                3.0 - random.uniform(0, 0.05) + 4.0 * turn, users.submit, api.JobRegisterRequest(job=job)
+            )
     for at, name in ((0.1, "one"), (0.45, "two"), (0.6, ""), (0.7, "one")):
         world.at(at * cluster.plan.virtual_s, attach, name)
     return (_REFUSED, _WAITED)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from importlib import import_module
 from unittest.mock import patch
 
 from daemon.node.disk import memory
@@ -45,6 +46,8 @@ def _write_memory(layout, task, data):
 
 @contextmanager
 def templates_in_memory():
+    # it binds one of these names, and would keep the replacement if a simulation were the first to load it
+    import_module("daemon.node.runner.hooks.identity")
     with (
         patch.multiple(memory, read=_read_memory, write=_write_memory),
         patch.multiple(

@@ -9,10 +9,12 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.cli.commands.node_leave import drain_meta
 from daemon.model.credentials import Identity
+from daemon.model.dependency import Dependency
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.policies import SECOND, ReschedulePolicy
+from daemon.model.policies import SECOND, Lifecycle, ReschedulePolicy, RestartPolicy
 from plugins.driver import ExitResult
+from tests.sim.guarantees.timeline import CLUSTER
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story
 
@@ -121,11 +123,11 @@ async def test_instances_that_time_out_are_a_last_resort_and_those_that_refuse_a
 # ---- starts ----
 
 
-async def with_identity(user):
+async def with_identity(user, **of_group):
     job = service_job(dataclasses.replace(user.app, release=7))
     (group,) = job.task_groups
     task = replace(group.tasks[0], identities=(Identity(name="default", env=True),))
-    await user.run_job(replace(job, task_groups=(replace(group, tasks=(task,)),)))
+    await user.run_job(replace(job, task_groups=(replace(group, tasks=(task,), **of_group),)))
     await user.until_deployed()
 
 
@@ -138,6 +140,9 @@ async def test_after_a_boot_one_server_is_enough_and_a_leader_is_asked_again(use
     boot(user, node, last)
     await user.until(lambda: user.tasks, 15)
     assert password(*user.tasks) == "first"
+    await asyncio.sleep(6)
+    (instance,) = await node.agent._lookup.instances("default", "shop")
+    assert instance.address == node.machine.address
     boot(user, *others)
     await user.put_variable(user.app, "second")
     await user.until(lambda: user.tasks and password(*user.tasks) == "second", 60)
@@ -178,6 +183,25 @@ async def test_a_crashed_task_restarts_with_what_it_has(user, lack):
     old.end(ExitResult(exit_code=1))
     await user.until(lambda: user.tasks, 12)
     assert password(*user.tasks) == "first" and user.tasks[0].config.env["NOMAD_TOKEN"]
+
+
+@thorough
+@story(DATABASE)
+async def test_neither_crashes_nor_waits_end_a_service_that_nothing_could_replace(user):
+    await with_identity(user, restart_policy=RestartPolicy(attempts=1))
+    alloc_id = user.tasks[0].config.alloc_id
+    node = user.node_of(user.app, 0)
+    (server,) = user.cluster.servers
+    server.machine.kill()
+    for _ in range(3):
+        user.tasks[0].end(ExitResult(exit_code=1))
+        await user.until(lambda: user.tasks, 30)
+    node.reboot()
+    boot(user, node)
+    await asyncio.sleep(200)
+    boot(user, server)
+    await user.until(lambda: user.tasks, 15)
+    assert user.tasks[0].config.alloc_id == alloc_id
 
 
 @thorough
@@ -223,9 +247,14 @@ async def test_batch_work_that_a_shutdown_cuts_off_follows_its_reschedule_block(
         delay_ns=5 * SECOND,
         delay_function="constant",
     )
-    task = Task(name="main", driver="mock_driver", config={"run_for": "40s"})
+    task = Task(name="main", driver="mock_driver", config={"run_for": "40s"}, env={"MARK": "1"})
     group = TaskGroup(name="group", tasks=(task,), reschedule_policy=policy)
-    await user.run_job(Job(id="export", type=JobType.BATCH, task_groups=(group,)))
+    later = TaskGroup(
+        name="later",
+        tasks=(replace(task, config={"run_for": "1s"}),),
+        depends_on=(Dependency(group="group", condition="complete"),),
+    )
+    await user.run_job(Job(id="export", type=JobType.BATCH, task_groups=(group, later)))
     await user.until(lambda: user.observer.running("export"))
     (cut_off,) = user.observer.running("export")
     request = api.NodeDrainRequest(
@@ -237,7 +266,59 @@ async def test_batch_work_that_a_shutdown_cuts_off_follows_its_reschedule_block(
     await asyncio.sleep(90)
     jobs = (await user.call(api.JOB_LIST, api.JobListRequest())).jobs
     assert next(job.health for job in jobs if job.id == "export") == health
-    assert len(user.observer.instances("export")) == 1 + attempts
+    assert len(user.observer.instances("export")) == 1 + 2 * attempts
+    response = await user.call(api.ALLOC_GET, api.IdQuery(id=cut_off.config.alloc_id))
+    assert response.allocation.client_status == "failed"
+
+
+@thorough
+@pytest.mark.parametrize("slow", ["prestart", "main", "poststop"])
+@story(SHOP)
+async def test_batch_work_that_its_node_cuts_off_in_any_task_has_failed(user, slow):
+    tasks = tuple(
+        Task(
+            name=name,
+            driver="mock_driver",
+            config={"run_for": "1h" if name == slow else "1s"},
+            lifecycle=None if name == "main" else Lifecycle(hook=name),
+        )
+        for name in ("prestart", "main", "poststop")
+    )
+    await user.run_job(
+        Job(id="export", type=JobType.BATCH, task_groups=(TaskGroup(name="group", tasks=tasks),))
+    )
+    await asyncio.sleep(10)
+    (task,) = user.world.running("export")
+    node = next(node for node in user.cluster.nodes if node.machine is task.machine)
+    node.is_shutting_down = True
+    node.machine.terminate()
+    await user.until(lambda: not task.is_running, 110)
+    await asyncio.sleep(10)
+    node.is_shutting_down = False
+    response = await user.call(api.ALLOC_GET, api.IdQuery(id=task.config.alloc_id))
+    assert task.signalled_s is not None and response.allocation.client_status == "failed"
+
+
+@thorough
+@story(dataclasses.replace(SHOP, deadline_s=300))
+async def test_a_shutdown_of_all_machines_does_not_roll_out_a_broken_version(user):
+    await user.deploy(user.app, is_broken=True)
+    await asyncio.sleep(20)
+    node_ids = [node.identity.node_id for node in user.cluster.nodes]
+    with user.timeline.during("drain-deadline", CLUSTER):
+        for node_id in node_ids:
+            await user.call(
+                api.NODE_DRAIN,
+                api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec(deadline_ns=-1)),
+            )
+        await user.until(lambda: not user.tasks)
+    for node_id in node_ids:
+        await user.call(
+            api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, drain_spec=None, mark_eligible=True)
+        )
+    await user.until(user.reached, 30)
+    await asyncio.sleep(60)
+    assert len(user.reached()) == 1
 
 
 @thorough

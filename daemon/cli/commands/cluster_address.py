@@ -66,7 +66,9 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
     for name in _update_contexts(old, new):
         console.line(f'The context "{name}" uses the new address.')
     if is_own:
-        console.line("On each machine that reaches no other server, run:")
+        console.line(
+            "On each machine that reaches no other server, run this before it counts as down, in about 40 s:"
+        )
         console.line(f"    sudo encamp cluster set-address -old {old} {new}")
 
 

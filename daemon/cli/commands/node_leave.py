@@ -66,7 +66,9 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     if undo:
         return _return(session, node_id)
     try:
-        return _drain(session, node_id, deadline_s)
+        code = _drain(session, node_id, deadline_s)
+        if code == 0 or system_state() != "stopping":
+            return code
     except _NO_RESPONSE as error:
         session.console.warn(f"The node cannot be drained, so it stops its tasks by itself: {error}")
     while not (progress := session.call(AGENT_SUSPEND)).is_over:

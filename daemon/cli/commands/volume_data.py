@@ -96,7 +96,7 @@ def restore(session: Session, volume: str, snapshot: str, node: str, force: bool
     session.call(api.VOLUME_RESTORE, id=volume, snapshot=snapshot, node_id=node, force=force)
     if force:
         session.console.warn(
-            "if the volume's old machine is only cut off, power it off: its job may go on writing there"
+            "if the volume's old machine still has power, switch it off: its job may go on writing there"
         )
     follow(session, volume, detach=detach)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -52,7 +52,11 @@ class Expiry:
 class Lookup:
     """The node's cache of service instances."""
 
-    def __init__(self, identity: Identity, server: ServerPort) -> None:
+    def __init__(
+        self, identity: Identity, server: ServerPort, local: Callable[[], Iterable[ServiceInstance]] = tuple
+    ) -> None:
+        """`local`: the instances on this node."""
+        self._local = local
         self._identity = identity
         self._server = server
         #: an LRU cache by namespace and name; without a name, the members.
@@ -63,12 +67,20 @@ class Lookup:
     async def instances(
         self, namespace: str, name: str, expiry: Expiry | None = None
     ) -> tuple[ServiceInstance, ...] | None:
-        """All instances of a service; None when no server has answered yet."""
+        """All instances of a service. Until a server has answered, those on this node, or None if it has none."""
         found = await self._cached(namespace.lower(), name.lower(), expiry)
         if found is None or not found.instances:
             # servers before level 3 find a name only in its exact spelling
             found = await self._cached(namespace, name, expiry)
-        return found.instances if found is not None else None
+        if found is not None:
+            return found.instances
+        wanted = namespace.lower(), name.lower()
+        # only the servers know whether an alias is unique
+        usable = (each for each in self._local() if each.is_usable and not each.is_alias)
+        return (
+            tuple(each for each in usable if (each.namespace.lower(), each.service_name.lower()) == wanted)
+            or None
+        )
 
     async def members(self, expiry: Expiry) -> tuple[CatalogMember, ...] | None:
         """All nodes and servers; None when no server has named them yet."""

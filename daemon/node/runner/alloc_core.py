@@ -191,16 +191,23 @@ class AllocCore:
 
     def _suspend(self, input: i.Suspend | i.Unsuspend, now_ns: int) -> list[Effect]:
         self.is_suspended = isinstance(input, i.Suspend)
-        if isinstance(input, i.Unsuspend) or self.record.phase != AllocPhase.RUNNING:
+        if isinstance(input, i.Unsuspend):
             return []
-        if not (input.is_batch and self.record.started):
-            return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
-        if all(
-            task.record.phase == Phase.DEAD or task.record.after == After.DEAD for task in self._of(Role.MAIN)
-        ):
-            return []  # its work is done
-        self._set(failed=True, description="The shutdown of its machine has cut it off")
-        return self._stop(i.Stop(reason=_SHUTDOWN), now_ns)
+        if input.force and self.ending:
+            return self._cut_off(self._of(Role.POSTSTOP), input, now_ns)
+        if self.record.phase != AllocPhase.RUNNING:
+            return []
+        if input.is_batch and self.record.started:
+            return self._cut_off(self._of(Role.MAIN), input, now_ns)
+        return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
+
+    def _cut_off(self, tasks: list[TaskCore], input: i.Suspend, now_ns: int) -> list[Effect]:
+        """End the allocation, unless these tasks have done their work."""
+        if all(task.record.phase == Phase.DEAD or task.record.after == After.DEAD for task in tasks):
+            return []
+        if input.is_batch:
+            self._set(failed=True, description="The shutdown of its machine has cut it off")
+        return self._stop(i.Stop(reason=_SHUTDOWN, force=input.force), now_ns)
 
     def _for_task(self, input: i.ForTask, now_ns: int) -> list[Effect]:
         task = self.tasks.get(input.task)

@@ -124,7 +124,8 @@ class AllocRunner:
     def is_at_rest(self) -> bool:
         """True when none of its tasks runs, and none will start."""
         core = self.core
-        return self.done.is_set() or (core.is_suspended and core.record.restart is None and not core.ending)
+        is_idle = all(task.record.phase in (Phase.WAITING, Phase.DEAD) for task in core.tasks.values())
+        return self.done.is_set() or (core.is_suspended and is_idle and not core.ending)
 
     @property
     def is_unstored(self) -> bool:
@@ -152,9 +153,9 @@ class AllocRunner:
         """Request the end of the allocation."""
         self.post(i.Stop(reason=reason, no_delay=no_delay, force=force))
 
-    def suspend(self) -> None:
+    def suspend(self, *, force: bool = False) -> None:
         """Stop its tasks for a shutdown."""
-        self.post(i.Suspend(is_batch=self.placed.is_batch))
+        self.post(i.Suspend(is_batch=self.placed.is_batch, force=force))
 
     def unsuspend(self) -> None:
         if not self.done.is_set():
@@ -260,6 +261,8 @@ class AllocRunner:
             self._services.with_former_routes(self._spec(placed), placed), self._deps.now_ns()
         )
         if alloc.server_terminal:
+            if placed.is_batch and alloc.desired_transition.is_cut_off:
+                effects += self.core.step(i.Suspend(is_batch=True), self._deps.now_ns())
             reason = (
                 alloc.desired_description or f"The servers set the desired status to {alloc.desired_status}"
             )
@@ -353,6 +356,13 @@ class AllocRunner:
         self._report()
 
     # requests of users
+
+    @property
+    def instances(self) -> tuple[ServiceInstance, ...]:
+        """Those that it has registered."""
+        if self._reported is None:
+            return ()
+        return self._reported[1] or ()
 
     @property
     def checks(self) -> Checks:

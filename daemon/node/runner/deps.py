@@ -82,3 +82,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     serve_api: ServeApi | None = None
     #: whether a task has run in this version of its job.
     has_run: Callable[[Placed, str], bool] = lambda placed, task: False
+    #: whether no leader has responded for a while.
+    is_cut_off: Callable[[], bool] = lambda: False
+    #: see `Allocations`.
+    drained_namesake: Callable[[Placed], str] = lambda placed: ""

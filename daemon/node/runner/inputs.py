@@ -45,6 +45,8 @@ class LaunchFailed(Input, frozen=True, kw_only=True):
     #: the type of the event that reports a failure of the setup.
     event_type: str = EventType.SETUP_FAILURE
     ended_agent: bool = False
+    #: as in `Exited`.
+    is_cut_off: bool = False
     #: random number from 0 to 1; it extends the restart delay.
     jitter: float = 0.0
 
@@ -81,6 +83,8 @@ class Exited(Input, frozen=True, kw_only=True):
     #: the last lines that it wrote to standard error, if the job allows to report them.
     stderr: str = ""
     memory_limit_mb: int = 0
+    #: the node has no contact with a leader, so nothing could replace the allocation.
+    is_cut_off: bool = False
     #: it was started before the machine was rebooted.
     rebooted: bool = False
     jitter: float = 0.0
@@ -213,6 +217,8 @@ class Suspend(Input, frozen=True, kw_only=True):
     """The machine shuts down: stop the tasks, and start none. `is_batch`: work that is cut off has failed."""
 
     is_batch: bool
+    #: its time is over, so poststop tasks are stopped too.
+    force: bool = False
 
 
 class Unsuspend(Input, frozen=True, kw_only=True):

@@ -72,3 +72,11 @@ def decide(
         "policy's mode is fail"
     )
     return Verdict(restart=False, reason=reason, failed=True, window=window)
+
+
+def in_place_of_a_replacement(policy: RestartPolicy, window: Window) -> Verdict:
+    """For a task without attempts, whose allocation the servers would replace if they could be reached."""
+    reason = "No restart is left, but no server can be reached to reschedule the allocation"
+    return Verdict(
+        restart=True, delay_ns=max(policy.delay_ns, RestartPolicy().delay_ns), reason=reason, window=window
+    )

@@ -47,6 +47,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     on_success: bool = True
     #: it belongs to a service, so every replacement runs it again.
     is_repeatable: bool = False
+    #: it belongs to a service whose failed allocations are always replaced.
+    is_rescheduled: bool = False
     #: "": the driver's default.
     kill_signal: str = ""
     kill_timeout_ns: int = 5_000_000_000
@@ -112,6 +114,11 @@ def runs_for_ever(job: Job, group: TaskGroup, role: Role) -> bool:
     return role == Role.MAIN and _is_service(job, group) and not group.may_complete
 
 
+def _is_always_replaced(job: Job, group: TaskGroup) -> bool:
+    policy = group.reschedule_policy
+    return _is_service(job, group) and policy is not None and policy.unlimited
+
+
 def _is_service(job: Job, group: TaskGroup) -> bool:
     return job.type in (JobType.SERVICE, JobType.SYSTEM) and not group.once
 
@@ -141,6 +148,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         policy=task.restart_policy or group.restart_policy,
         on_success=runs_for_ever(job, group, role),
         is_repeatable=role is not Role.POSTSTOP and _is_service(job, group),
+        is_rescheduled=role is not Role.POSTSTOP and _is_always_replaced(job, group),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,

@@ -34,7 +34,7 @@ from daemon.node.runner.effects import (
     Timer,
 )
 from daemon.node.runner.records import After, Phase, TaskRecord
-from daemon.node.runner.restarts import Verdict, decide
+from daemon.node.runner.restarts import Verdict, decide, in_place_of_a_replacement
 from daemon.node.runner.specs import TaskSpec
 from plugins.driver import ExitResult
 
@@ -211,9 +211,7 @@ class TaskCore:
             self._event(task_events.note(input.event_type, now_ns, input.message))
         else:
             self._event(task_events.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
-        return self._ended(
-            now_ns, successful=False, recoverable=input.recoverable, jitter=input.jitter, started=False
-        )
+        return self._ended(input, now_ns, successful=False, recoverable=input.recoverable)
 
     def _aborted(self, _input: i.Aborted, now_ns: int) -> list[Effect]:
         if self._comes_again:
@@ -261,16 +259,11 @@ class TaskCore:
                 at_ns, input.result, input.stderr if is_failure else "", input.memory_limit_mb
             )
         )
-        return self._ended(
-            now_ns,
-            successful=input.result.successful and self.record.after != After.FAILED,
-            recoverable=True,
-            jitter=input.jitter,
-            started=True,
-        )
+        successful = input.result.successful and self.record.after != After.FAILED
+        return self._ended(input, now_ns, successful=successful, recoverable=True)
 
     def _ended(
-        self, now_ns: int, *, successful: bool, recoverable: bool, jitter: float, started: bool
+        self, input: i.Exited | i.LaunchFailed, now_ns: int, *, successful: bool, recoverable: bool
     ) -> list[Effect]:
         """The attempt is over: apply the restart policy, then have everything removed that is left of it."""
         effects: list[Effect] = []
@@ -281,7 +274,7 @@ class TaskCore:
             return [*effects, *self._restarted(now_ns, reason, After.AGAIN)]
         effects.append(self._destroy())
         if self.record.killed:
-            if started:
+            if isinstance(input, i.Exited):
                 self._event(task_events.killed(now_ns))
             self._phase(Phase.ENDING, after=After.DEAD, handle=None)
             return effects
@@ -292,8 +285,10 @@ class TaskCore:
             successful=successful,
             recoverable=recoverable,
             on_success=self.spec.on_success,
-            jitter=jitter,
+            jitter=input.jitter,
         )
+        if verdict.failed and recoverable and input.is_cut_off and self.spec.is_rescheduled:
+            verdict = in_place_of_a_replacement(self.spec.policy, self.record.window)
         self._judged(verdict, now_ns)
         return effects
 

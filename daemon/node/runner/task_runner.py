@@ -41,6 +41,8 @@ _RETRY_FIRST_S = 0.2
 _RETRY_MAX_S = 15.0
 #: if an attempt ended longer ago than this, the agent was down at that time.
 _MISSED_NS = 1_000_000_000
+#: a task whose end is known so soon after a boot has ended before it. One of a remote engine may have gone on.
+_FOUND_ENDED_NS = 15_000_000_000
 #: the most effects in the queue. The core never has more than a few in progress.
 _QUEUE_MAX = 64
 #: how long a start waits for disk space. Then it fails, so that the allocation can move to another node.
@@ -236,6 +238,7 @@ class TaskRunner:
             attempt=attempt,
             message=self.context.redact(message),
             jitter=self._deps.random_.random(),
+            is_cut_off=self._deps.is_cut_off(),
             **fields,
         )
 
@@ -252,7 +255,7 @@ class TaskRunner:
             self._waiter = None
 
     async def _watch(self, attempt: int, rebooted: bool) -> None:
-        tries = 0
+        began_ns, tries = self._deps.now_ns(), 0
         while True:
             try:
                 result = await self.driver().wait(self.id_of(attempt))
@@ -263,6 +266,11 @@ class TaskRunner:
             except Exception as error:
                 tries += 1
                 await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+        if rebooted and result.successful and self._deps.now_ns() - began_ns < _FOUND_ENDED_NS:
+            # the shutdown's own signal may have ended it, and nobody has flushed its files
+            result = ExitResult(
+                error="it exited with 0, but the machine went down before the agent had seen that"
+            )
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
@@ -279,6 +287,7 @@ class TaskRunner:
                 stderr=stderr,
                 memory_limit_mb=given.memory_max_mb or given.memory_mb if given else 0,
                 rebooted=rebooted,
+                is_cut_off=self._deps.is_cut_off(),
                 jitter=self._deps.random_.random(),
             )
         )

@@ -126,7 +126,7 @@ class Checks:
         if check.may_fail and not state.good_since_ns:
             # a deployment ignores its failures, but not that it has never run
             state.good_since_ns = now_ns
-        if state.restarts.should_restart(check.check_restart, status, now_ns):
+        if not result.blames_driver and state.restarts.should_restart(check.check_restart, status, now_ns):
             return CheckFailed(task=state.spec.task, reason=_describe(state))
         return None
 

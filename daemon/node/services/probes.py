@@ -48,6 +48,8 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     warns: bool = False
     #: it has timed out, or could not be run. The task itself has not said that it fails.
     is_inconclusive: bool = False
+    #: the fault is with the supervisor or the engine, so a restart of the task would not help.
+    blames_driver: bool = False
 
     @property
     def status(self) -> Health:

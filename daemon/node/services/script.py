@@ -17,6 +17,8 @@ from plugins.driver import DriverError
 
 #: bytes of output that are kept.
 OUTPUT_MAX = 4096
+#: a driver that cannot list its tasks in this time could not have run a script either.
+_DRIVER_S = 2.0
 #: the driver of a running task, and its id for the task. Raises: EncampError.
 FindTask = Callable[[str], tuple[RemoteDriver, str]]
 #: a command line with the `${...}` of the environment of a task. Raises: DriverError, EncampError.
@@ -37,19 +39,36 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
     io = OutputTail()
     try:
         driver, task_id = find_task(probe.task)
+    except (DriverError, EncampError) as error:
+        return Result(good=False, output=str(error))
+    try:
         async with asyncio.timeout(probe.timeout_s):
             if not probe.argv:
                 problem = await driver.image_health(task_id)
                 return Result(good=not problem, output=problem[-OUTPUT_MAX:])
             ended = await driver.exec(task_id, expand(probe.task, probe.argv), tty=False, io=io)
     except TimeoutError:
+        if not await _responds(driver):
+            output = f"the script cannot be run, because the driver {driver.name} does not respond"
+            return Result(good=False, output=output, is_inconclusive=True, blames_driver=True)
         return Result(
             good=False, output=f"the script did not finish within {probe.timeout_s:g} s", is_inconclusive=True
         )
     except (DriverError, EncampError, OSError) as error:
         # a driver's lasting error is about the task, such as a missing command
         is_temporary = not isinstance(error, DriverError) or error.recoverable
-        return Result(good=False, output=str(error), is_inconclusive=is_temporary)
+        blames_driver = is_temporary and isinstance(error, DriverError) and not await _responds(driver)
+        return Result(
+            good=False, output=str(error), is_inconclusive=is_temporary, blames_driver=blames_driver
+        )
     how = ended.error or (f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}")
     text = io.data.decode(errors="replace")
     return Result(good=ended.successful, warns=how == "exit code 1", output=text if text.strip() else how)
+
+
+async def _responds(driver: RemoteDriver) -> bool:
+    try:
+        await asyncio.wait_for(driver.held(), _DRIVER_S)
+    except (DriverError, EncampError, OSError):
+        return False
+    return True

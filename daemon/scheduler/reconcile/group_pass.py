@@ -173,6 +173,8 @@ class GroupPass(GroupFacts):
         old = request.previous
         if self.deployment.failed and (self.job.changed(old) or self.job.gets_new_checks(old)):
             return True
+        if self._returns_unchanged(old):
+            return True
         is_ordered = request.description == UPDATED or old.desired_transition.by_user
         return not is_ordered and self.handover.lacking(old) > 0
 
@@ -302,7 +304,10 @@ class GroupPass(GroupFacts):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
             vacant -= 1
         for alloc in _first(self._ended_earlier(), vacant):
-            decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
+            index = names.claim(alloc.index)
+            decision.replacements.append(
+                Replace(index, alloc, tied=False, reschedule=self._was_cut_off(alloc))
+            )
             vacant -= 1
         decision.fresh_version = self._stable_version() if vacant else None
         if deployment.open or decision.fresh_version is not None:
@@ -326,14 +331,16 @@ class GroupPass(GroupFacts):
         """Allocations that could not be replaced when they ended; one for each number that is still vacant.
 
         Drained and preempted ones, and lost ones of older versions, count only while the deployment allows no fresh
-        placements.
+        placements, or if their replacement inherits their disk or their attempts.
         """
+        needs_predecessor = not self.deployment.open or self.group.ephemeral_disk.is_inherited
         sets, ended = self.sets, self.ended
         found = {
             alloc.index: alloc
             for alloc in sorted(canaries.forget_marked(sets.ignored), key=lambda each: each.create_index)
             if alloc.awaits_volume
-            or (alloc.awaits_replacement and not self.deployment.open)
+            or self._returns_unchanged(alloc)
+            or (alloc.awaits_replacement and (needs_predecessor or self._was_cut_off(alloc)))
             or (alloc.is_lost_without_replacement and not self.job.outdated(alloc))
         }
         pools = (
@@ -341,6 +348,21 @@ class GroupPass(GroupFacts):
         )
         used = {alloc.index for pool in pools for alloc in pool}
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
+
+    def _returns_unchanged(self, alloc: Allocation) -> bool:
+        """Whether a drain has ended it during a deployment, whose version has been tried and has not worked yet."""
+        deployment, progress = self.job.input.deployment, self.deployment.state
+        if deployment is None or progress is None or not deployment.active:
+            return False
+        is_drained = alloc.awaits_replacement and alloc.desired_transition.migrate
+        version = self.job.versions.get(alloc.job_version)
+        if not is_drained or version is None or not version.stable:
+            return False
+        is_unproven = progress.placed_allocs > 0 and not progress.healthy_allocs
+        return is_unproven and alloc.alloc_modify_index > deployment.create_index
+
+    def _was_cut_off(self, alloc: Allocation) -> bool:
+        return self.job.batch and alloc.desired_transition.is_cut_off
 
     def _roll(self, destructive: list[Allocation]) -> None:
         """Begin as many updates as the deployment permits."""

@@ -42,7 +42,6 @@ COALESCE_NS = 5 * NS_PER_S
 UNMOUNT_NS = 120 * NS_PER_S
 
 MOVE = DesiredTransition(migrate=True)
-RESCHEDULE = DesiredTransition(migrate=True, reschedule=True)
 #: forced to end: it keeps its slot, so that it does not run again on another node.
 END = DesiredTransition(migrate=True, migrate_disable_placement=True)
 
@@ -158,8 +157,10 @@ def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> De
     job = state.job(alloc.namespace, alloc.job_id)
     if job is None or job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return MOVE
-    may_run_again = job.type is JobType.BATCH and _shuts_down(node) and has_attempt(job, alloc, now_ns)
-    return RESCHEDULE if may_run_again else END
+    if not _shuts_down(node):
+        return END
+    may_run_again = job.type is JobType.BATCH and has_attempt(job, alloc, now_ns)
+    return DesiredTransition(migrate=True, reschedule=True, migrate_disable_placement=not may_run_again)
 
 
 def _shuts_down(node: Node) -> bool:

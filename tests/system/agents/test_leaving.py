@@ -115,3 +115,17 @@ def test_without_a_server_a_node_stops_its_tasks_in_order_and_starts_them_again(
         row["ClientStatus"] for row in json.loads(cluster.run("job", "allocs", "-json", "batch").stdout)
     }
     assert "complete" not in statuses
+
+
+@pytest.mark.parametrize("kind", ["service", "system", "batch"])
+def test_a_sticky_disk_outlasts_the_shutdown_of_the_only_machine(durable_agent, tmp_path, kind):
+    agent, seen = durable_agent, tmp_path / "seen"
+    script = f"echo start >> local/starts; cp local/starts {seen}; exec sleep 1000"
+    task = f'task "t" {{\n driver = "raw_exec"\n config {{\n command = "/bin/sh"\n args = ["-c", "{script}"]\n}}\n}}'
+    group = f'group "g" {{\n ephemeral_disk {{ sticky = true }}\n {task}\n}}'
+    agent.run("job", "run", "-detach", agent.job(f'job "j" {{\n type = "{kind}"\n {group}\n}}'))
+    wait_for("the first start", lambda: seen.exists() and agent.running("j"))
+    agent.run("node", "leave")
+    seen.unlink()
+    agent.run("node", "leave", "-undo")
+    assert wait_for("the second start", lambda: seen.exists() and seen.read_text()) == "start\nstart\n"

@@ -67,7 +67,10 @@ class AllocSetupHook:
         if self._failure is not None:
             raise self._failure
         node = self._deps.view()
-        await asyncio.to_thread(self._prepare_disk, placed, self._task_dirs(placed, node), again)
+        previous = ""
+        if not again and placed.group.ephemeral_disk.is_inherited:
+            previous = placed.alloc.previous_allocation or self._deps.drained_namesake(placed)
+        await asyncio.to_thread(self._prepare_disk, self._task_dirs(placed, node), previous)
         network = None
         if placed.group.has_own_network:
             network = await self._deps.networks.attach(
@@ -105,14 +108,11 @@ class AllocSetupHook:
             )
         return tuple(found)
 
-    def _prepare_disk(self, placed: Placed, dirs: tuple[TaskDirs, ...], again: bool) -> None:
-        disk, wanted, previous = (
-            self._deps.disk,
-            placed.group.ephemeral_disk,
-            placed.alloc.previous_allocation,
-        )
+    def _prepare_disk(self, dirs: tuple[TaskDirs, ...], previous: str) -> None:
+        """`previous`: the allocation whose data it inherits, if any."""
+        disk = self._deps.disk
         disk.prepare(self._layout, dirs)
-        if not again and previous and (wanted.sticky or wanted.migrate):
+        if previous:
             for source in (AllocLayout(self._deps.alloc_dir, previous), self._layout.incoming):
                 disk.move_sticky(source, self._layout, tuple(each.name for each in dirs))
             disk.remove(self._layout.incoming)

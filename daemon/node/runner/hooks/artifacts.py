@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
+import re
 from contextlib import ExitStack
 from dataclasses import dataclass
 
@@ -27,6 +28,7 @@ from daemon.node.artifacts import staging
 from daemon.node.artifacts.fetcher import UNNAMED, DownloadFailed, downloader
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.env.interpolate import Interpolator
+from daemon.node.identity import boot_id
 from daemon.node.runner import task_events
 from daemon.node.runner.hooks.base import HookError, TaskHook
 from daemon.node.runner.taskconfig import Start
@@ -39,6 +41,7 @@ from plugins.supervisor.users import find_account
 _CONCURRENCY = 3
 #: seconds until the first progress event; the interval then doubles.
 FIRST_PROGRESS_S = 10.0
+_IN_SECRETS = re.compile(r"(\.?/)?secrets(/|$)|\$\{NOMAD_SECRETS_DIR\}")
 
 
 class ArtifactError(HookError):
@@ -198,5 +201,6 @@ def _install(download: _Download, folder: Folder, layout: AllocLayout) -> None:
 
 
 def _digest(artifact: Artifact) -> str:
-    """Identifies an artifact without revealing its headers."""
-    return hashlib.sha256(encode(artifact)).hexdigest()
+    """Identifies an artifact without revealing its headers. One in the `secrets` directory does not survive a boot."""
+    boot = boot_id() if _IN_SECRETS.match(artifact.destination) else ""
+    return hashlib.sha256(encode(artifact) + boot.encode()).hexdigest()

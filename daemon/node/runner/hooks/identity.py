@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from itertools import count
 
 from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
 from daemon.model.credentials import Identity
 from daemon.model.errors import EncampError
+from daemon.model.tasks import MISSING_INPUT
 from daemon.model.template import Template
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook
@@ -33,6 +35,10 @@ _RETRY_S = 10.0
 _BACKOFF_MAX_S = 15.0
 
 
+class _Unsigned(HookError):
+    """No token has come in time."""
+
+
 class IdentityHook(TaskHook):
     """Has the servers sign the identities of one task."""
 
@@ -43,17 +49,23 @@ class IdentityHook(TaskHook):
         last = self.context.delivered
         valid = self._valid_tokens(last)
         can_reuse = all(each.name in valid for each in identities)
-        try:
-            tokens = await self.renew(
-                identities, owner, delivered, _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
-            )
-        except HookError as error:
-            if not can_reuse:
-                raise
-            self.context.note(f"The task starts with its previous tokens, because {error}")
-            tokens = valid
-            delivered.identities = dict(last.identities)
-            delivered.renew_ns = dict(last.renew_ns)
+        timeout_s = _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
+        for attempt in count():
+            try:
+                tokens = await self.renew(identities, owner, delivered, timeout_s)
+                break
+            except _Unsigned as error:
+                if can_reuse:
+                    self.context.note(f"The task starts with its previous tokens, because {error}")
+                    tokens = valid
+                    delivered.identities = dict(last.identities)
+                    delivered.renew_ns = dict(last.renew_ns)
+                    break
+                # the wait for absent servers must not use up the task's restarts
+                if not self.context.deps.is_cut_off():
+                    raise
+                if not attempt:
+                    self.context.note(f"{MISSING_INPUT}a response from the servers")
         delivered.first += tokens.values()
         delivered.tokens |= {each.variable: tokens[each.name] for each in identities if each.env}
 
@@ -101,7 +113,7 @@ class IdentityHook(TaskHook):
             async with asyncio.timeout(timeout_s):
                 tokens = await self._sign()
         except TimeoutError:
-            raise HookError(f"no server has signed its identities within {timeout_s:g} s") from None
+            raise _Unsigned(f"no server has signed its identities within {timeout_s:g} s") from None
         # the user of an image is not known, and must be able to read its token
         mode = Template(perms="0600") if owner is not None else Template()
         for each in identities:

@@ -116,3 +116,16 @@ async def test_a_frozen_engine_is_unhealthy_in_time(private_engine: Dockerd, awa
         assert loop.time() - began < 5.5
     finally:
         private_engine.signal(signal.SIGCONT)
+
+
+async def test_a_container_that_a_restart_of_the_engine_stops_has_not_succeeded(
+    private_engine, away, make_task
+):
+    driver = away.make()
+    endless, finite = make_task("trap 'exit 0' TERM; while :; do sleep 0.1; done"), make_task("sleep 2")
+    for task in (endless, finite):
+        await driver.start(task)
+    assert (await asyncio.wait_for(driver.wait(finite.id), END_S)).successful
+    await in_thread(private_engine.stop)
+    await in_thread(private_engine.start)
+    assert "restart of the Docker engine" in (await asyncio.wait_for(driver.wait(endless.id), END_S)).error
