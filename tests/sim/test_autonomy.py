@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+from contextlib import ExitStack
 
 import pytest
 from msgspec.structs import replace
@@ -14,7 +15,6 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import SECOND, Lifecycle, ReschedulePolicy, RestartPolicy
 from plugins.driver import ExitResult
-from tests.sim.guarantees.timeline import CLUSTER
 from tests.sim.mixed.applications import Application, service_job
 from tests.sim.mixed.story import story
 
@@ -305,7 +305,9 @@ async def test_a_shutdown_of_all_machines_does_not_roll_out_a_broken_version(use
     await user.deploy(user.app, is_broken=True)
     await asyncio.sleep(20)
     node_ids = [node.identity.node_id for node in user.cluster.nodes]
-    with user.timeline.during("drain-deadline", CLUSTER):
+    with ExitStack() as ordered:
+        for node in user.cluster.nodes:
+            ordered.enter_context(user.timeline.during("drain-deadline", node.name))
         for node_id in node_ids:
             await user.call(
                 api.NODE_DRAIN,

@@ -339,7 +339,7 @@ class GroupPass(GroupFacts):
             alloc.index: alloc
             for alloc in sorted(canaries.forget_marked(sets.ignored), key=lambda each: each.create_index)
             if alloc.awaits_volume
-            or self._returns_unchanged(alloc)
+            or (alloc.awaits_replacement and self._returns_unchanged(alloc))
             or (alloc.awaits_replacement and (needs_predecessor or self._was_cut_off(alloc)))
             or (alloc.is_lost_without_replacement and not self.job.outdated(alloc))
         }
@@ -350,16 +350,18 @@ class GroupPass(GroupFacts):
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
     def _returns_unchanged(self, alloc: Allocation) -> bool:
-        """Whether a drain has ended it during a deployment, whose version has been tried and has not worked yet."""
+        """Whether a drain ends it during a deployment, whose version has been tried and has not worked yet."""
         deployment, progress = self.job.input.deployment, self.deployment.state
         if deployment is None or progress is None or not deployment.active:
             return False
-        is_drained = alloc.awaits_replacement and alloc.desired_transition.migrate
+        is_drained = alloc.desired_transition.migrate and not alloc.desired_transition.by_user
         version = self.job.versions.get(alloc.job_version)
         if not is_drained or version is None or not version.stable:
             return False
         is_unproven = progress.placed_allocs > 0 and not progress.healthy_allocs
-        return is_unproven and alloc.alloc_modify_index > deployment.create_index
+        # a deployment that began after its end may be meant to make it fit again
+        has_ended_before = alloc.server_terminal and alloc.alloc_modify_index < deployment.create_index
+        return is_unproven and self.job.changed(alloc) and not has_ended_before
 
     def _was_cut_off(self, alloc: Allocation) -> bool:
         return self.job.batch and alloc.desired_transition.is_cut_off
