@@ -38,8 +38,8 @@ class Delivered(msgspec.Struct, kw_only=True):
     later: list[str] = []
     #: it has files from before a reboot, whose values are in neither list.
     has_unknown_values: bool = False
-    #: identity -> its newest token, and when that expires; 0: never.
-    identities: dict[str, tuple[str, int]] = {}
+    #: identity -> its newest token.
+    identities: dict[str, str] = {}
     #: destination -> digest of the text of which the task was last notified.
     notified: dict[str, str] = msgspec.field(default_factory=dict, name="told")
     #: destination -> the time that its text was rendered with.

@@ -27,7 +27,7 @@ log = logging.getLogger("encamp.templates")
 
 #: how long a start waits for its first tokens.
 _START_TIMEOUT_S = 60.0
-#: the same if the last ones are still valid.
+#: the same for a restart.
 _RESTART_TIMEOUT_S = 3.0
 _RENEW_MIN_S = 10.0
 #: interval of retries when a token cannot be written.
@@ -47,8 +47,8 @@ class IdentityHook(TaskHook):
         identities, delivered = self.context.task.identities, start.delivered
         owner = await self.context.owner(start.capabilities)
         last = self.context.delivered
-        valid = self._valid_tokens(last)
-        can_reuse = all(each.name in valid for each in identities)
+        # even if they have expired: the task would have no better ones if it had kept running
+        can_reuse = all(each.name in last.identities for each in identities)
         timeout_s = _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
         for attempt in count():
             try:
@@ -57,7 +57,7 @@ class IdentityHook(TaskHook):
             except _Unsigned as error:
                 if can_reuse:
                     self.context.note(f"The task starts with its previous tokens, because {error}")
-                    tokens = valid
+                    tokens = last.identities
                     delivered.identities = dict(last.identities)
                     delivered.renew_ns = dict(last.renew_ns)
                     break
@@ -68,14 +68,6 @@ class IdentityHook(TaskHook):
                     self.context.note(f"{MISSING_INPUT}a response from the servers")
         delivered.first += tokens.values()
         delivered.tokens |= {each.variable: tokens[each.name] for each in identities if each.env}
-
-    def _valid_tokens(self, delivered: Delivered) -> dict[str, str]:
-        now_ns = self.context.deps.now_ns()
-        return {
-            name: token
-            for name, (token, expires_ns) in delivered.identities.items()
-            if not 0 < expires_ns <= now_ns
-        }
 
     async def poststart(self, running: Running) -> None:
         """Renew tokens before they expire, and apply their `change_mode`."""
@@ -125,8 +117,7 @@ class IdentityHook(TaskHook):
                 except (OSError, EncampError) as error:
                     raise HookError(f"{each.path} cannot be written: {error}") from None
         for each in identities:
-            expires_ns = deps.now_ns() + each.ttl_ns if each.ttl_ns else 0
-            delivered.identities[each.name] = tokens[each.name], expires_ns
+            delivered.identities[each.name] = tokens[each.name]
             delivered.renew_ns[each.name] = deps.now_ns() + _interval_ns(
                 each, 1 + 0.1 * deps.random_.random()
             )
