@@ -7,14 +7,17 @@ import uuid
 from pathlib import Path
 
 from daemon.api.access import Role
+from daemon.api.templates import SourceKind
 from daemon.config.settings import ClientSettings
 from daemon.model.errors import Unavailable
 from daemon.node.agent import NodeAgent
 from daemon.node.clock import NodeClock
 from daemon.node.config import NodeConfig
+from daemon.node.connect.routing import endpoints
 from daemon.node.identity import Identity
 from daemon.node.restart import starting
 from daemon.node.services.probes import Result
+from daemon.node.templates.watcher import Key, Reader
 from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.cluster.peers import as_they_are
@@ -264,7 +267,7 @@ class SimNode:
         dispatcher.add(agent.endpoints, agent.volume_endpoints, agent.usage)
         if self.proxy is not None:
             asyncio.ensure_future(self.proxy.follow(client))
-            asyncio.ensure_future(self.proxy.follow_mesh(agent._watcher))
+            asyncio.ensure_future(self._follow_mesh(agent._watcher))
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:
@@ -276,6 +279,19 @@ class SimNode:
             ending.cancel()
             await agent.stop(kill_tasks=False)
             await client.close()
+
+    async def _follow_mesh(self, watcher):
+        """Like `_follow_instances` in daemon/node/connect/mesh.py, with the agent's own watcher."""
+        reader = Reader("", "")
+        watcher.subscribe(
+            reader, frozenset(Key(SourceKind.SERVICE, "default", name) for name in self.proxy.services)
+        )
+        while True:
+            seen = reader.changed.value
+            self.proxy.endpoints |= {
+                key.name: endpoints(found) for key, found in watcher.values(reader).items()
+            }
+            await reader.changed.wait_past(seen)
 
     def reboot(self):
         """A power cut: the agent and all tasks are gone at once."""

@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 
 from daemon.api import catalog as api
-from daemon.api.templates import SourceKind
 from daemon.model.errors import EncampError
 from daemon.model.ingress import IngressReport
 from daemon.model.policies import SECOND
-from daemon.node.connect.routing import endpoints
-from daemon.node.templates.watcher import Key, Reader
 
 _WAIT_S = 10
 
@@ -23,24 +20,13 @@ class SimProxy:
         self._identity = node.identity
         self._frontends = ()
         self._pools = {}
-        self._services = services
-        self._endpoints = {}
-
-    async def follow_mesh(self, watcher):
-        """Like `_follow_instances` in daemon/node/connect/mesh.py, with the agent's own watcher."""
-        reader = Reader("", "")
-        watcher.subscribe(
-            reader, frozenset(Key(SourceKind.SERVICE, "default", name) for name in self._services)
-        )
-        while True:
-            seen = reader.changed.value
-            self._endpoints |= {key.name: endpoints(found) for key, found in watcher.values(reader).items()}
-            await reader.changed.wait_past(seen)
+        self.services = services
+        self.endpoints = {}
 
     def mesh_targets(self, service):
         """The tasks that a connection through the mesh may lead to."""
         tasks = (
-            self._world.port_owners.get((each.host, each.port)) for each in self._endpoints.get(service, ())
+            self._world.port_owners.get((each.host, each.port)) for each in self.endpoints.get(service, ())
         )
         return [task for task in tasks if task is not None]
 

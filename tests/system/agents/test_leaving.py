@@ -7,9 +7,11 @@ import os
 import signal
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+import psutil
 import pytest
 
 from contrib.cluster.local import LocalCluster
@@ -129,3 +131,24 @@ def test_a_sticky_disk_outlasts_the_shutdown_of_the_only_machine(durable_agent, 
     seen.unlink()
     agent.run("node", "leave", "-undo")
     assert wait_for("the second start", lambda: seen.exists() and seen.read_text()) == "start\nstart\n"
+
+
+def test_batch_work_that_a_shutdown_ends_while_the_agent_is_away_runs_again(durable_agent, tmp_path):
+    agent, log = durable_agent, tmp_path / "order"
+    restart = 'restart { delay = "1s" }'
+    group = GROUP.format(name="export", log=log, loop="while :; do sleep 0.1; done", more=restart, s=0)
+    agent.run(
+        "job",
+        "run",
+        "-detach",
+        agent.job(f'job "export" {{\n type = "batch"\n {group.replace("USR1", "TERM")}}}'),
+    )
+    wait_for("the task", lambda: log.exists() and agent.running("export"))
+    agent.stop()
+    for process in agent.relatives():
+        with suppress(psutil.NoSuchProcess):
+            process.terminate()
+    wait_for("the end of the supervisor", lambda: not agent.relatives())
+    (agent.data_dir / "client" / "boot_id").write_text("an earlier boot\n")
+    agent.start()
+    wait_for("a second run", lambda: log.read_text().split() == ["export-up", "export-down", "export-up"], 60)

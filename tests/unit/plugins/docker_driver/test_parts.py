@@ -498,3 +498,14 @@ def test_a_container_ended_when_the_engine_says(stamp, ended):
 def test_the_address_of_the_bridge_is_known_from_the_first_start(pools, address):
     found = attributes({}, {}, {"IPAM": {"Config": pools}})
     assert found.get("driver.docker.bridge_ip") == address
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "error parsing HTTP 429 response body: upstream not found",
+        "toomanyrequests: access denied for an hour",
+    ],
+)
+def test_a_rate_limit_is_temporary_whatever_its_page_says(text):
+    assert pull_error("app", text, has_auth=False).recoverable
