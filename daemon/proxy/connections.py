@@ -78,7 +78,7 @@ class Connections:
             context = self._routes.contexts.of(listener.source, is_server=False)
             instances = self._routes.candidates(listener.proxies, listener.datacenter)
             server = await self._first(
-                instances, lambda each: self._dial(each, context, listener.destination)
+                listener.proxies, instances, lambda each: self._dial(each, context, listener.destination)
             )
         except Denied:
             counters.denied += 1
@@ -87,15 +87,20 @@ class Connections:
         else:
             await _relay(client, owned.enter_context(server), counters)
 
-    async def _first(self, instances: list[Endpoint], connect: Callable[[Endpoint], Awaitable[S]]) -> S:
+    async def _first(
+        self, service: str, instances: list[Endpoint], connect: Callable[[Endpoint], Awaitable[S]]
+    ) -> S:
         """A connection to the first instance that accepts one. Raises: OSError, Denied."""
         why = "it has no healthy instance"
         for instance in instances:
             try:
-                return await connect(instance)
+                sock = await connect(instance)
             except OSError as error:
                 self._routes.failed(instance)
                 why = f"{instance.host}:{instance.port}: {_text(error)}"
+            else:
+                self._routes.connected(service, instance)
+                return sock
         raise OSError(why)
 
     async def _dial(self, instance: Endpoint, context: ssl.SSLContext, destination: str) -> ssl.SSLSocket:
@@ -133,7 +138,7 @@ class Connections:
             else:
                 instances = self._routes.candidates(destination)
                 server = owned.enter_context(
-                    await self._first(instances, lambda each: _connect(self._node, each))
+                    await self._first(destination, instances, lambda each: _connect(self._node, each))
                 )
             if not is_route:
                 # one byte always fits into the buffer of a new connection

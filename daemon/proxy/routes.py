@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import time
+from typing import Any
 
 from daemon.model.intention import Intention, IntentionKey, decide, parts
 from daemon.proxy.table import Endpoint, Table
@@ -26,9 +28,16 @@ class Routes:
         self._avoided: dict[Endpoint, float] = {}
         #: service -> the number of its connections, for round robin.
         self._turns: dict[str, int] = {}
+        #: the task of each open connection -> its service and instance.
+        self._open: dict[asyncio.Task[Any], tuple[str, Endpoint]] = {}
+        self._dismissed: set[tuple[str, Endpoint]] = set()
 
     def update(self, table: Table) -> None:
-        """Use this table for new connections."""
+        """Use this table for new connections, and reset those to dismissed instances."""
+        self._dismissed = {(name, each) for name, absent in table.absent.items() for each in absent.dismissed}
+        for task, target in self._open.items() if self._dismissed else ():
+            if target in self._dismissed:
+                task.cancel()
         self._table = table
         self.contexts.update(table)
         self._intentions = {each.key: each for some in table.intentions.values() for each in some}
@@ -62,3 +71,12 @@ class Routes:
     def failed(self, instance: Endpoint) -> None:
         """Note that an instance did not accept a connection."""
         self._avoided[instance] = time.monotonic() + _AVOID_S
+
+    def connected(self, service: str, instance: Endpoint) -> None:
+        """Note where the current task's connection leads."""
+        task = asyncio.current_task()
+        assert task is not None
+        self._open[task] = service, instance
+        task.add_done_callback(self._open.pop)
+        if (service, instance) in self._dismissed:
+            task.cancel()

@@ -25,6 +25,14 @@ class Endpoint(Wire, frozen=True, kw_only=True):
     datacenter: str = ""
 
 
+class Absent(Wire, frozen=True, kw_only=True):
+    """The instances of a service whose nodes are silent, and so cannot close their connections."""
+
+    suspected: tuple[Endpoint, ...] = ()
+    #: those that were stopped or replaced meanwhile. The proxy resets its connections to them.
+    dismissed: tuple[Endpoint, ...] = ()
+
+
 class Outbound(Wire, frozen=True, kw_only=True, tag=True):
     """Accepts plain connections, and leads them into the mesh as `source`."""
 
@@ -98,6 +106,7 @@ class Table(Wire, frozen=True, kw_only=True):
     members: dict[str, Member] = {}
     #: the healthy instances of services, or else the suspected ones.
     instances: dict[str, tuple[Endpoint, ...]] = {}
+    absent: dict[str, Absent] = {}
     #: by identity.
     certificates: dict[str, Certificate] = {}
     #: PEM: the trusted roots.

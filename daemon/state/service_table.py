@@ -89,11 +89,12 @@ class ServiceTable:
         return sorted(filter(self._is_reachable, found), key=lambda each: each.id)
 
     def suspects(self, namespace: str, name: str) -> list[ServiceInstance]:
-        """The instances of a service that may work, by id; none if readers get a usable one."""
-        found = [each for each in self.registered(namespace, name) if each.may_work]
-        if any(each.is_usable and self._is_reachable(each) for each in found):
-            return []
-        return sorted(found, key=lambda each: each.id)
+        """The instances of a service that may work, although they are on a silent node or not usable; by id."""
+        found = (each for each in self.registered(namespace, name) if each.may_work)
+        return sorted(
+            (each for each in found if not (each.is_usable and self._is_reachable(each))),
+            key=lambda each: each.id,
+        )
 
     def failing(self, job: tuple[str, str]) -> int:
         """How many allocations of a job have a failing check."""

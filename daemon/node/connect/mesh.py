@@ -38,7 +38,7 @@ from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavai
 from daemon.model.intention import identity, parts
 from daemon.model.node import MESH_FAILING, MESH_PROBLEM, Node
 from daemon.node.connect.failures import FailingUpstreams, Streak
-from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
+from daemon.node.connect.routing import absent, endpoints, member_of, needs_of, renewals, with_members
 from daemon.node.detached import DetachedProcess
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.identity import Identity
@@ -46,7 +46,7 @@ from daemon.node.network.programs import NetworkProblem
 from daemon.node.ports import ServerPort
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.templates.watcher import Key, Reader, Watcher
-from daemon.proxy.table import Certificate, Report, Table
+from daemon.proxy.table import Absent, Certificate, Report, Table
 from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 from plugins.helpers.kinds import PROXY
 from plugins.loops import note_failure, note_success
@@ -237,8 +237,13 @@ class Mesh:
             self._reader, frozenset(Key(SourceKind.SERVICE, *parts(each)) for each in names)
         )
         values = self._watcher.values(self._reader).items()
-        known = {identity(key.namespace, key.name): endpoints(found) for key, found in values}
-        self._set(instances=self._table.instances | known)
+        known = {identity(key.namespace, key.name): found for key, found in values}
+        table = self._table
+        self._set(
+            instances=table.instances | {name: endpoints(found) for name, found in known.items()},
+            absent=table.absent
+            | {name: absent(table.absent.get(name, Absent()), found) for name, found in known.items()},
+        )
         await first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
 
     async def _follow_trust(self) -> None:

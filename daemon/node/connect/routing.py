@@ -12,14 +12,15 @@ from daemon.api.templates import Found
 from daemon.model.connect import PROXY_SUFFIX, Connect
 from daemon.model.intention import identity, parts
 from daemon.model.route import PORT_PREFIX, backend_name
-from daemon.model.service import Service
+from daemon.model.service import Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.registrations import inner_port, local_endpoint
-from daemon.proxy.table import Endpoint, Exposed, Inbound, Listener, Member, Outbound, Routed, Table
+from daemon.proxy.table import Absent, Endpoint, Exposed, Inbound, Listener, Member, Outbound, Routed, Table
 
 #: a certificate is valid from a minute before it was issued. A clock that is set back further needs a new one.
 _CLOCK_SLACK_NS = 30_000_000_000
+_DISMISSED_KEPT = 64
 
 
 def member_of(placed: Placed, texts: Interpolator) -> Member:
@@ -131,6 +132,7 @@ def with_members(table: Table, members: dict[str, Member]) -> Table:
         table,
         members=members,
         instances={name: each for name, each in table.instances.items() if name in needs.services},
+        absent={name: each for name, each in table.absent.items() if name in needs.services},
         certificates={name: each for name, each in table.certificates.items() if name in needs.certificates},
         intentions={name: each for name, each in table.intentions.items() if name in needs.namespaces},
     )
@@ -156,8 +158,23 @@ def renewals(table: Table, now_ns: int) -> tuple[dict[str, list[str]], int | Non
 def endpoints(found: Found) -> tuple[Endpoint, ...]:
     """Where the healthy instances are; if there are none, the suspected ones."""
     usable = [each for each in found.instances if each.is_usable]
+    return _endpoints(usable or found.suspects)
+
+
+def absent(before: Absent, found: Found) -> Absent:
+    """An instance was dismissed if it has left the catalog while its node was silent."""
+    listed = set(_endpoints(found.instances))
+    suspected = tuple(each for each in _endpoints(found.suspects) if each not in listed)
+    known = listed.union(suspected)
+    dismissed = tuple(each for each in before.suspected if each not in known)
+    # the proxy may not have had the last table yet
+    earlier = tuple(each for each in before.dismissed[:_DISMISSED_KEPT] if each not in known)
+    return Absent(suspected=suspected, dismissed=dismissed + earlier)
+
+
+def _endpoints(instances: Iterable[ServiceInstance]) -> tuple[Endpoint, ...]:
     return tuple(
         Endpoint(host=each.address, port=each.port, datacenter=each.datacenter)
-        for each in usable or found.suspects
+        for each in instances
         if each.port
     )

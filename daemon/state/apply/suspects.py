@@ -57,7 +57,7 @@ def _is_dismissed(draft: Draft, job: Job, alloc: Allocation, newest_index: int) 
     # the scheduler has not dealt with it yet, and its node would not register it again
     if alloc.client_status not in (ClientStatus.LOST, ClientStatus.UNKNOWN):
         return False
-    if alloc.next_allocation or newest_index > alloc.create_index or alloc.desired_transition.migrate:
+    if alloc.next_allocation or newest_index > alloc.create_index or alloc.desired_transition.by_user:
         return True
     group = job.group(alloc.task_group)
     if job.stop or group is None or alloc.index >= group.count or group.self_stop_limit_ns is not None:

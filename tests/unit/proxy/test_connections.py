@@ -6,14 +6,18 @@ import asyncio
 import hashlib
 import os
 import socket
+from contextlib import closing
 
 import pytest
 from msgspec.structs import replace
 
+from daemon.api.templates import Found
 from daemon.model.intention import Intention
+from daemon.model.service import ServiceInstance
+from daemon.node.connect.routing import absent
 from daemon.proxy import connections, members
 from daemon.proxy.members import Members
-from daemon.proxy.table import Endpoint, Exposed, Inbound, Member, Outbound, Table
+from daemon.proxy.table import Absent, Endpoint, Exposed, Inbound, Member, Outbound, Table
 from daemon.server.authorities import signing
 from tests.support.meshkit import HOUR_NS, certificate, new_root
 
@@ -357,3 +361,32 @@ async def test_waiting_connections_are_accepted_together(site, monkeypatch):
     for _ in range(8):
         await asyncio.sleep(0)
     assert len(accepted) == 32
+
+
+@pytest.mark.parametrize(
+    ("history", "survives"),
+    [
+        ("listed gone", True),
+        ("listed silent listed gone", True),
+        ("timed-out gone", True),
+        ("listed silent", True),
+        ("listed silent gone", False),
+    ],
+)
+async def test_an_open_connection_ends_if_its_instance_is_dismissed_on_a_silent_node(site, history, survives):
+    reader, writer = await site.connect()
+    with closing(writer):
+        writer.write(b"1")
+        assert await reader.read(1) == b"1"
+        one = (ServiceInstance(id="db", service_name="db", address=HOST, port=address(site.far, "db").port),)
+        answers = {"listed": (one, ()), "silent": ((), one), "timed-out": (one, one), "gone": ((), ())}
+        known = Absent()
+        for instances, suspects in map(answers.get, history.split()):
+            known = absent(known, Found(at=0, index=1, instances=instances, suspects=suspects))
+            await site.change("near", absent={"db": known})
+        if survives:
+            writer.write(b"2")
+            assert await reader.read(1) == b"2"
+        else:
+            with pytest.raises(ConnectionResetError):
+                await reader.read(1)
