@@ -86,7 +86,7 @@ class Members:
         self._problems: dict[str, str] = {}
 
     async def load(self, table: Table) -> None:
-        """Follow a new table. Connections of allocations that stay are not touched, unless their instance was dismissed."""
+        """Follow a new table. Allocations that stay keep their connections, except to dismissed instances."""
         if 0 < table.index < self._table.index:
             # a new agent begins with the stored table, which is stale if the disk was full
             last = self._table
