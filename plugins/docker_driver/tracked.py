@@ -68,7 +68,6 @@ class Tracked:
         self.sampler: Sampler | None = None
         self.logger = logger
         self._pump = pump
-        self._was_seen_running = False
         #: False once the driver stops it, and for an engine without a daemon.
         self.may_be_cut_off = has_daemon
         self._pumping = (
@@ -141,19 +140,16 @@ class Tracked:
         inspected = await self.engine.inspect(self.state.container_id)
         found = exit_result(inspected)
         if found is None:
-            self._was_seen_running = True
             return None
         if found.successful and await self._was_cut_off(inspected):
-            found = ExitResult(error="a restart of the Docker engine has stopped the container")
+            found = ExitResult(error="it exited with 0, but a restart of the Docker engine may have stopped it")
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
 
     async def _was_cut_off(self, inspected: dict[str, Any]) -> bool:
         """Raises: EngineDown."""
         try:
-            return (
-                self._was_seen_running and self.may_be_cut_off and await has_restarted(self.engine, inspected)
-            )
+            return self.may_be_cut_off and await has_restarted(self.engine, inspected)
         except EngineDown:
             raise
         except (EngineError, TimeoutError):

@@ -129,3 +129,18 @@ async def test_a_container_that_a_restart_of_the_engine_stops_has_not_succeeded(
     await in_thread(private_engine.stop)
     await in_thread(private_engine.start)
     assert "restart of the Docker engine" in (await asyncio.wait_for(driver.wait(endless.id), END_S)).error
+
+
+async def test_a_restart_of_the_engine_is_noticed_by_an_agent_that_was_away(private_engine, away, make_task):
+    driver = away.make()
+    task = make_task("trap 'exit 0' TERM; while :; do sleep 0.1; done")
+    handle = await driver.start(task)
+    # gives the shell time to set its trap
+    await driver.start(later := make_task("sleep 2"))
+    await asyncio.wait_for(driver.wait(later.id), END_S)
+    await driver.close()
+    await in_thread(private_engine.stop)
+    await in_thread(private_engine.start)
+    successor = away.make()
+    await successor.recover(handle)
+    assert "restart of the Docker engine" in (await asyncio.wait_for(successor.wait(task.id), END_S)).error
