@@ -179,7 +179,7 @@ class DriverManager:
         return remote
 
     async def await_detection(self, name: str) -> None:
-        """For a task that has run here before: after a reboot, its engine may start later than the agent."""
+        """Wait a few minutes at most. After a reboot, a container engine may start later than the agent."""
         for _ in range(_DETECTION_S):
             if name not in self.infos or self.infos[name].detected:
                 return

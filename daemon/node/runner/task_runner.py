@@ -191,8 +191,7 @@ class TaskRunner:
                 return self._failed(
                     attempt, f"{why}; free space on the agent's data disk", recoverable=True, setup=True
                 )
-        if attempt > 1:
-            await self._deps.drivers.await_detection(self.context.task.driver)
+        await self._deps.drivers.await_detection(self.context.task.driver)
         placed = self.context.placed()
         try:
             driver = self._deps.drivers.get(placed.task(self._name).driver)
