@@ -142,7 +142,9 @@ class Tracked:
         if found is None:
             return None
         if found.successful and await self._was_cut_off(inspected):
-            found = ExitResult(error="it exited with 0, but a restart of the Docker engine may have stopped it")
+            found = ExitResult(
+                error="it exited with 0, but a restart of the Docker engine may have stopped it"
+            )
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
 
