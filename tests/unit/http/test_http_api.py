@@ -7,13 +7,13 @@ import errno
 import http.client
 import json
 import os
-import signal
 import socket
 import time
 from contextlib import closing, nullcontext
 from types import SimpleNamespace
 
 import jwt
+import psutil
 import pytest
 import uvicorn
 from starlette.responses import PlainTextResponse
@@ -193,12 +193,21 @@ async def test_what_it_does_not_answer(site):
     assert status == 403 and "IP address" in body
 
 
+def http_processes():
+    return [
+        process
+        for process in psutil.process_iter(["ppid", "cmdline"])
+        if process.info["ppid"] == os.getpid() and "daemon.http" in (process.info["cmdline"] or ())
+    ]
+
+
 @pytest.mark.thorough
 async def test_a_process_that_dies_is_replaced(site, monkeypatch):
     monkeypatch.setattr("daemon.aio.activation._AGAIN_S", 0.0)
-    assert site.door._process is None, "nobody has asked yet"
+    assert not http_processes(), "nobody has asked yet"
     await site.read("/v1/services")
-    os.kill(site.door._process.pid, signal.SIGKILL)
+    (process,) = http_processes()
+    process.kill()
     end = time.monotonic() + 20
     while True:
         try:
