@@ -60,6 +60,12 @@ class Span:
             self.critical_first_ns = now_ns
         self.critical_last_ns = now_ns
 
+    def prolong(self, now_ns: int) -> None:
+        """Assume that the condition still holds, and is as severe as when it was last seen."""
+        if self.critical_last_ns >= self.last_ns:
+            self.critical_last_ns = max(self.critical_last_ns, now_ns)
+        self.last_ns = now_ns
+
 
 class Tracker:
     """The current alerts, and how long each has lasted."""
@@ -100,15 +106,16 @@ class Tracker:
                     self.spans[id_].critical_first_ns = 1
                     self.spans[id_].critical_last_ns = now_ns + RELAPSE_NS
         for id_, span in list(self.spans.items()):
+            has_ended_unreported = id_ not in open_ and span.last_ns < self.now_ns
             if id_ in self.alerts and self.alerts[id_].status == "firing":
                 self.alerts[id_] = replace(self.alerts[id_], since_ns=span.alert.since_ns)
-                span.last_ns = now_ns
                 if self.alerts[id_].critical:
                     span.note_critical(now_ns, self.now_ns)
-            elif is_undecided(span.alert):
-                if span.critical_last_ns >= span.last_ns:
-                    span.critical_last_ns = max(span.critical_last_ns, now_ns)
+                elif is_undecided(span.alert):
+                    span.prolong(now_ns)
                 span.last_ns = now_ns
+            elif not has_ended_unreported and is_undecided(span.alert):
+                span.prolong(now_ns)
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
                 del self.spans[id_]
         self.now_ns, self.day_ns = now_ns, day_ns

@@ -15,12 +15,12 @@ S = 10**9
 OPS = StoredNotifier(name="ops", spec=Notifier(name="ops"), create_time_ns=100 * S)
 
 
-def messages(at, silences=()):
+def messages(at, silences=(), undecided=()):
     """The statuses sent in three hours, and the records left. `at`: second -> the fields of the alert, or None."""
     tracker, grouping, said, sent = Tracker(), Grouping(), {}, []
     for now in range(100 * S, 10_800 * S, 5 * S):
         found = [] if (fields := at(now // S)) is None else [Alert(id="job/a/b", summary="", **fields)]
-        tracker.update(found, said.values(), lambda alert: False, now, now)
+        tracker.update(found, said.values(), lambda alert: tracker.now_ns // S + 5 in undecided, now, now)
         news, is_more_coming = tracker.news(OPS, said, silences)
         said = {id_: each for id_, each in said.items() if id_ not in tracker.obsolete(OPS, said)}
         if grouping.is_complete({each.alert.id for each in news}, is_more_coming, now):
@@ -60,6 +60,18 @@ def event(second):
 )
 def test_messages_in_three_hours(at, sent, left):
     assert messages(at) == (sent, left)
+
+
+def test_a_replacement_that_never_serves_does_not_split_an_outage_in_two():
+    starting = range(500, 800)
+    assert messages(lambda t: {"critical": t not in starting}, undecided=starting) == (["firing"], 1)
+
+
+def test_planned_work_does_not_join_two_short_conditions():
+    def at(second):
+        return {} if 200 <= second < 210 or 300 <= second < 330 else None
+
+    assert messages(at, undecided=range(215, 300)) == ([], 0)
 
 
 def test_an_event_stays_muted_after_its_silence():
