@@ -80,6 +80,22 @@ def boot_alone(cluster: Cluster) -> None:
         _await_whole(cluster)
 
 
+def hung_engine(cluster: Cluster) -> None:
+    """After a power loss of all machines, their container engines do not finish starting."""
+    with _booting(cluster, "hung-engine"):
+        for machine in cluster.machines:
+            drop_in = machine.root_disk.place / "etc/systemd/system/docker.service.d/hang.conf"
+            drop_in.parent.mkdir(exist_ok=True)
+            drop_in.write_text("[Service]\nExecStartPre=sh -c 'while [ -e /hang ]; do sleep 1; done'\n")
+            machine.run("touch", "/hang")
+            machine.sync()
+        at_once(Machine.lose_power, cluster.machines)
+        _boot(cluster, cluster.machines)
+        pause(20)
+        at_once(lambda machine: machine.run("rm", "/hang"), cluster.machines)
+        _await_whole(cluster)
+
+
 def switch_off(cluster: Cluster) -> None:
     """The machines shut down in turn, that of the database last, and so without a quorum."""
     with _booting(cluster, "switch-off"):

@@ -58,6 +58,7 @@ SIGNALS = {
 _EVERYTHING = "machines nodes shop restarts db notes"
 ENDURANCE = {
     **_actions(_EVERYTHING, endurance.cold_starts, endurance.boot_alone, endurance.switch_off),
+    **_actions(_EVERYTHING, endurance.hung_engine),
     **_actions(
         _EVERYTHING, endurance.power_cuts, endurance.damaged_files, endurance.new_address, endurance.overload
     ),

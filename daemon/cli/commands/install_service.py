@@ -24,7 +24,13 @@ from plugins.python_command import find_program
 #: the first line of each file that may be overwritten.
 HEADER = "# Written by `encamp operator install-service`. To change it: systemctl edit {unit}\n"
 _MARK = HEADER.partition("`")[2].partition("`")[0]
-UNITS = ("encamp.service", "encamp-leave.service", "encamp-tasks.service", "encamp.slice")
+UNITS = (
+    "encamp.service",
+    "encamp-leave.service",
+    "encamp-tasks.service",
+    "encamp.slice",
+    "encamp-start.service",
+)
 #: those that people start and stop; the others belong to the first.
 STARTED = UNITS[:2]
 #: what ProtectHome and PrivateTmp hide from a server.
