@@ -387,3 +387,20 @@ async def test_only_a_version_that_has_run_starts_with_the_local_image_while_its
                     await driver.start(task)
         finally:
             client.remove_image(name)
+
+
+async def test_a_restart_does_not_wait_long_for_a_registry_that_hangs(
+    drivers, make_task, client, monkeypatch
+):
+    monkeypatch.setattr("plugins.docker_driver.images._FALL_BACK_S", 0.5)
+    driver = drivers.make()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        name = f"127.0.0.1:{silent.getsockname()[1]}/app"
+        client.tag(BUSYBOX, name)
+        task = replace(make_task("true", config={"image": name}), has_run=True)
+        try:
+            await driver.start(task)
+            assert (await asyncio.wait_for(driver.wait(task.id), END_S)).successful
+            assert "0.5 s" in drivers.events.text()
+        finally:
+            client.remove_image(name)

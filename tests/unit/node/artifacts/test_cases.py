@@ -257,6 +257,18 @@ async def test_what_a_task_has_is_not_fetched_again_and_a_new_allocation_fetches
     assert len(web.asked) == 2
 
 
+@pytest.mark.parametrize(("folder", "downloads"), [("secrets", 2), ("local", 1)])
+async def test_only_what_was_in_memory_is_fetched_again_after_a_boot(
+    place, web, monkeypatch, folder, downloads
+):
+    artifact = Artifact(source=f"{web.url}/app.txt", destination=folder)
+    await place.fetch(artifact)
+    await place.fetch(artifact)
+    monkeypatch.setattr("daemon.node.runner.hooks.artifacts.boot_id", lambda: "another")
+    await place.fetch(artifact)
+    assert len(web.asked) == downloads
+
+
 async def test_the_query_of_a_signed_url_is_sent_unchanged(place, web):
     query = "X-Sig=a%2Fb%3D&Expires=3&checksum=" + hashlib.md5(b"hello").hexdigest() + "&A=1&h"
     await place.fetch(Artifact(source=f"{web.url}/app.txt?{query}"))
