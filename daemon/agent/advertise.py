@@ -30,7 +30,9 @@ def advertised(config: AgentConfig, service: str, port: int) -> str:
 
 def check_addresses(config: AgentConfig) -> None:
     """Raises Unavailable if a server should listen at an address that this machine does not have."""
-    for service in ("rpc", "raft") if config.serves_tcp else ():
+    if not config.serves_tcp:
+        return
+    for service in ("rpc", "raft"):
         if is_missing(address := config.listens_on(service)):
             raise Unavailable(
                 f"this machine does not have the address {address}, at which this server listens. If its address has "

@@ -131,7 +131,7 @@ class Allocations:
         return placed.job.stable or any(runner.core.tasks[task].record.state.started_at_ns for runner in same)
 
     def instances(self) -> list[ServiceInstance]:
-        """Those of all services on this node."""
+        """The instances of all services on this node."""
         return [instance for runner in self.runners.values() for instance in runner.instances]
 
     def drained_namesake(self, placed: Placed) -> str:

@@ -29,17 +29,16 @@ def _stage(runner: AllocRunner) -> int:
 
 
 def _next_to_stop(running: list[AllocRunner]) -> list[AllocRunner]:
-    stage = min(map(_stage, running))
+    stage = min(map(_stage, running), default=0)
     due = [runner for runner in running if _stage(runner) == stage]
     needed = {
         (runner.placed.job.key, name)
         for runner in due
         for name in ordering.needs(runner.placed.job, runner.placed.group)
     }
+    unneeded = [runner for runner in due if (runner.placed.job.key, runner.placed.group.name) not in needed]
     # two versions of a job may need each other's groups
-    return [
-        runner for runner in due if (runner.placed.job.key, runner.placed.group.name) not in needed
-    ] or due
+    return unneeded or due
 
 
 async def _stop(runner: AllocRunner) -> None:
@@ -83,7 +82,8 @@ class Shutdown:
         await self._is_over.wait()
 
     def _begin(self) -> None:
-        self._suspension = self._suspension or self._scope.keep("shutdown", self._suspend)
+        if self._suspension is None:
+            self._suspension = self._scope.keep("shutdown", self._suspend)
 
     async def _undo(self) -> None:
         if self._suspension is None:
@@ -110,7 +110,7 @@ class Shutdown:
                 if not running:
                     self._set_absent(True)
                     self._is_over.set()
-                for runner in _next_to_stop(running) if running else ():
+                for runner in _next_to_stop(running):
                     if runner.alloc_id not in stops:
                         stops[runner.alloc_id] = scope.spawn(_stop(runner), runner.alloc_id)
                 await asyncio.sleep(_POLL_S)

@@ -35,9 +35,10 @@ class Routes:
     def update(self, table: Table) -> None:
         """Use this table for new connections, and reset those to dismissed instances."""
         self._dismissed = {(name, each) for name, absent in table.absent.items() for each in absent.dismissed}
-        for task, target in self._open.items() if self._dismissed else ():
-            if target in self._dismissed:
-                task.cancel()
+        if self._dismissed:
+            for task, target in self._open.items():
+                if target in self._dismissed:
+                    task.cancel()
         self._table = table
         self.contexts.update(table)
         self._intentions = {each.key: each for some in table.intentions.values() for each in some}

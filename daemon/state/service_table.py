@@ -171,8 +171,10 @@ class ServiceTable:
 
     def _set_silent(self, instance: ServiceInstance, *, is_silent: bool) -> None:
         job = instance.namespace, instance.job_id
-        was_silent = instance.alloc_id in self.silent.get(job, ())
-        _move(self.silent, instance.alloc_id, {job} if was_silent else set(), {job} if is_silent else set())
+        if is_silent:
+            _move(self.silent, instance.alloc_id, before=set(), after={job})
+        elif instance.alloc_id in self.silent.get(job, ()):
+            _move(self.silent, instance.alloc_id, before={job}, after=set())
 
     def _store(self, alloc_id: str, row: Row) -> None:
         before = self.of_alloc(alloc_id)

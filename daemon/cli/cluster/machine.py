@@ -217,7 +217,7 @@ class Machine:
             raise StartFailed("\n".join(["the agent has failed to start:", *last]))
 
     def restart(self, config: AgentConfig) -> None:
-        """Of a machine that is set up. Raises: Unavailable, DeadlineExceeded."""
+        """Restart the agent of a machine that is set up. Raises: Unavailable, DeadlineExceeded."""
         if self._folder is None:
             _run("systemctl", "restart", "encamp")
         else:

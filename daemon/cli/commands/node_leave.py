@@ -33,7 +33,7 @@ from daemon.node.system_state import system_state
 STOPPING_S = 60.0
 #: an agent that has just started needs a moment until the servers know its node.
 RETURN_S = 60.0
-LOOK_S = 0.5
+POLL_S = 0.5
 #: how long the servers may be without a leader before the node stops its tasks by itself.
 NO_LEADER_S = 15.0
 _NO_RESPONSE = (Unavailable, NotLeader, DeadlineExceeded)
@@ -72,7 +72,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     except _NO_RESPONSE as error:
         session.console.warn(f"The node cannot be drained, so it stops its tasks by itself: {error}")
     while not (progress := session.call(AGENT_SUSPEND)).is_over:
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     if progress.running:
         session.console.warn(f"{many(progress.running, 'allocation')} did not stop in time")
         return 1
@@ -91,7 +91,7 @@ def _insist(ask: Callable[[], T]) -> T:
         except _NO_RESPONSE:
             if time.monotonic() > until_s:
                 raise
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
 
 def _drain(session: Session, node_id: str, deadline_s: float) -> int:
@@ -109,7 +109,7 @@ def _drain(session: Session, node_id: str, deadline_s: float) -> int:
                 f"The drain has not finished in time: {many(found.allocations, 'allocation')} still running"
             )
             return 1
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     session.console.line("Nothing runs on this node any more")
     return 0
 
@@ -135,7 +135,7 @@ def _return(session: Session, node_id: str) -> int:
         except (NotFound, Unavailable):
             if time.monotonic() > until_s:
                 raise
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
     if not _left(node):
         session.console.line("The node was not drained by `node leave`: nothing to undo")
         return 0

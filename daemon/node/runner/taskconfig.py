@@ -93,7 +93,7 @@ class Placed(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def addresses(self) -> set[str]:
-        """Those of its ports."""
+        """The host addresses of its ports."""
         return {port.host_ip for port in self.alloc.allocated_resources.shared.ports}
 
     def connected(self, network: AllocNetwork | None) -> Placed:

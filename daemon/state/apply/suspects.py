@@ -12,19 +12,14 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
+from daemon.state.job_index import JobKey
 
 
 def withdraw_dismissed(draft: Draft) -> None:
     """Call it after the rule of an entry."""
     tables = draft.tables
-    concerns_all = "volumes" in draft.written
-    on_changed_nodes = {
-        (row[0].namespace, row[0].job_id)
-        for node_id in draft.node_ids
-        for row in tables.services.of_node(node_id)
-    }
     silent = tables.services.silent
-    for key in sorted(silent if concerns_all else silent.keys() & (on_changed_nodes | draft.job_keys)):
+    for key in sorted(_affected_jobs(draft)):
         job = tables.jobs.get(key)
         newest: dict[tuple[str, str], int] = {}
         for other in tables.allocs.by_job(key, brief=True):
@@ -34,6 +29,17 @@ def withdraw_dismissed(draft: Draft) -> None:
             alloc = tables.allocs.bare(alloc_id)
             if job is None or alloc is None or _is_dismissed(draft, job, alloc, newest[_slot(job, alloc)]):
                 draft.put_services(alloc_id, ())
+
+
+def _affected_jobs(draft: Draft) -> set[JobKey]:
+    """The jobs with silent instances that the entry may have dismissed."""
+    services = draft.tables.services
+    if "volumes" in draft.written:
+        return set(services.silent)
+    on_changed_nodes = {
+        (row[0].namespace, row[0].job_id) for node_id in draft.node_ids for row in services.of_node(node_id)
+    }
+    return services.silent.keys() & (on_changed_nodes | draft.job_keys)
 
 
 def withdraw_lost(draft: Draft, node_id: str) -> None:
