@@ -49,7 +49,9 @@ class Records:
         alloc = self._alloc(task)
         if alloc is None or alloc.next_allocation:
             return True
-        return alloc.desired_status != "run" and alloc.client_status != "lost"
+        if alloc.client_status == "lost":
+            return alloc.desired_transition.by_user
+        return alloc.desired_status != "run"
 
     def is_wanted(self, task):
         alloc = self._alloc(task)
