@@ -112,6 +112,19 @@ def mount_of(folder: Folder) -> str:
         return next(line for line in file.read(4096).decode().splitlines() if line.startswith("mnt_id:"))
 
 
+def file_system_of(folder: Folder) -> str:
+    """The type of the file system that contains a directory, such as `ext4`."""
+    wanted = mount_of(folder).split()[1].encode()
+    with open("/proc/self/mountinfo", "rb") as lines:
+        line = next((line for line in lines if line.split()[0] == wanted), b" - unknown")
+    return line.partition(b" - ")[2].split()[0].decode(errors="replace")
+
+
+def unmount(folder: Folder) -> None:
+    """Detach the mount whose root this is. Raises OSError."""
+    syscalls.umount(by_descriptor(folder.fd), _MNT_DETACH)
+
+
 def mounts_below(root: Path) -> list[Path]:
     """Mount points at or below `root`, the deepest first."""
     real = os.path.realpath(root)

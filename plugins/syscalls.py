@@ -26,6 +26,9 @@ _LANDLOCK_CREATE_RULESET = 444
 _LANDLOCK_VERSION_FLAG = 1
 _MFD_CLOEXEC = 1
 _SPLICE_F_NONBLOCK = 2
+_AT_SYMLINK_NOFOLLOW, _AT_EMPTY_PATH = 0x100, 0x1000
+_STATX_BTIME, _STATX_BTIME_OFFSET, _STATX_BYTES = 0x800, 80, 256
+_UTIME_NOW, _UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 _PR_SET_PDEATHSIG = 1
 _PR_SET_CHILD_SUBREAPER = 36
 _PR_SET_NO_NEW_PRIVS = 38
@@ -102,6 +105,23 @@ def umount(target: str, flags: int) -> None:
 def syncfs(fd: int) -> None:
     """Wait until the file system that contains a file has written everything to disk."""
     _checked(_libc.syncfs(fd))
+
+
+def birth_time_ns(fd: int) -> int:
+    """Return when a file was created; 0 if its file system, the kernel or the C library does not tell."""
+    result = ctypes.create_string_buffer(_STATX_BYTES)
+    if not hasattr(_libc, "statx") or _libc.statx(fd, b"", _AT_EMPTY_PATH, _STATX_BTIME, result):
+        return 0
+    if not ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME:
+        return 0
+    seconds = ctypes.c_int64.from_buffer(result, _STATX_BTIME_OFFSET).value
+    return seconds * 10**9 + ctypes.c_uint32.from_buffer(result, _STATX_BTIME_OFFSET + 8).value
+
+
+def touch_access_time(directory: int, name: str) -> None:
+    """Set a file's atime, and so its ctime, to now. `os.utime` would also overwrite an mtime that has just changed."""
+    times = (ctypes.c_long * 4)(0, _UTIME_NOW, 0, _UTIME_OMIT)
+    _checked(_libc.utimensat(directory, os.fsencode(name), times, _AT_SYMLINK_NOFOLLOW), name)
 
 
 def become_subreaper(*, enabled: bool = True) -> None:

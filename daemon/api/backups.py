@@ -6,6 +6,7 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.resource import PlainResource
 from daemon.model.backup import BackupRepository, BackupTarget, RepositoryAccess, check_target
+from daemon.model.snapshots import BackupWriter
 
 
 class BackupTargetPutRequest(Write, frozen=True, kw_only=True):
@@ -30,6 +31,7 @@ class RepositoryListResponse(Answer, frozen=True, kw_only=True):
     """Repositories without their passwords."""
 
     repositories: tuple[BackupRepository, ...] = ()
+    writer: BackupWriter | None = None
 
 
 class PasswordResponse(Answer, frozen=True, kw_only=True):
@@ -46,6 +48,11 @@ TARGET_PUT = Operation(
     needs=_WRITE, http="PUT /v1/backup/target/{target.name}")
 TARGET_DELETE = Operation(
     "BackupTarget.Delete", NameWrite, Empty, Kind.WRITE, needs=_WRITE, http="DELETE /v1/backup/target/{name}")
+TARGET_TEST = Operation(
+    "BackupTarget.Test", NameWrite, Empty, Kind.IDEMPOTENT, needs=_WRITE, http="PUT /v1/backup/target/{name}/test")
+TARGET_TAKE_OVER = Operation(
+    "BackupTarget.TakeOver", NameWrite, Empty, Kind.WRITE,
+    needs=_WRITE, http="PUT /v1/backup/target/{name}/take-over")
 TARGET_LIST = Operation(
     "BackupTarget.List", Query, BackupTargetListResponse, Kind.READ, needs=_READ, http="GET /v1/backup/targets")
 TARGET_GET = Operation(

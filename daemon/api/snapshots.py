@@ -1,5 +1,7 @@
 """Messages about backups. The backup itself travels as frames of the stream. Pure."""
 
+from typing import ClassVar
+
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -13,9 +15,22 @@ class SnapshotSaveRequest(Query, frozen=True, kw_only=True):
 class SnapshotRestoreRequest(Write, frozen=True, kw_only=True):
     """Restore a backup. Its pieces follow as data; the end of sending marks the last one."""
 
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("is_rehearsal", "jobs"), 5)
+
+    #: `jobs`: the only ones that a rehearsal starts, in the request's namespace.
+    is_rehearsal: bool = False
+    jobs: tuple[str, ...] = ()
+    revives_tokens: bool = False
+
 
 class SnapshotRestored(Answer, frozen=True, kw_only=True):
     """The last frame. From this index on, the backup is the state."""
+
+    #: the names of the backup's tokens that stay deleted, and of those that are valid again.
+    dropped_tokens: tuple[str, ...] = ()
+    revived_tokens: tuple[str, ...] = ()
+    #: the backup targets that this cluster has not taken over from its predecessor.
+    inherited_targets: tuple[str, ...] = ()
 
 
 # fmt: off

@@ -1,6 +1,6 @@
 """Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
 
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from msgspec import Meta
 
@@ -10,7 +10,8 @@ from daemon.api.disks import Id, Size
 from daemon.api.operation import Kind, Operation
 from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import Wire
-from daemon.model.volume import Step
+from daemon.model.snapshots import Snapshot
+from daemon.model.volume import PAUSES_SINCE, DynamicVolume, Step
 
 #: the limits of one request for the contents of files.
 RANGES_MAX = 256
@@ -24,6 +25,14 @@ class VolumeWrite(Write, frozen=True, kw_only=True):
     id: str
 
 
+class VolumeBackupRequest(VolumeWrite, frozen=True, kw_only=True):
+    """`with_companions`: with the other volumes of its application, which `stop_tasks` implies."""
+
+    newer: ClassVar[dict[str, int]] = {"with_companions": PAUSES_SINCE}
+
+    with_companions: bool = False
+
+
 class VolumeMoveRequest(VolumeWrite, frozen=True, kw_only=True):
     """Move a volume, with those that must stay on one node with it. Without `node_id`, the servers choose."""
 
@@ -33,8 +42,17 @@ class VolumeMoveRequest(VolumeWrite, frozen=True, kw_only=True):
 class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
     """Replace the data of a volume by a snapshot; "": the newest. `force`: also if its node is unreachable."""
 
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("with_companions", "cluster", "skip_space_check"), PAUSES_SINCE
+    )
+
     snapshot: str = ""
     force: bool = False
+    #: with the other volumes of its application, from the same backup and in one switch.
+    with_companions: bool = False
+    #: the writer of the snapshot, where several clusters have written.
+    cluster: Annotated[str, Meta(max_length=64)] = ""
+    skip_space_check: bool = False
 
 
 class VolumeExportRequest(VolumeWrite, frozen=True, kw_only=True):
@@ -66,12 +84,46 @@ class StepReport(Write, frozen=True, kw_only=True):
     done_bytes: Size = 0
     total_bytes: Size = 0
     snapshots: Annotated[dict[Text, int], Meta(max_length=SNAPSHOTS_LISTED)] | None = None
+    #: by storage id, where one record performs the step for all.
+    listings: dict[Text, Annotated[tuple[Snapshot, ...], Meta(max_length=SNAPSHOTS_LISTED)]] = {}
+    warning: Text = ""
+
+
+class RepositoryOrder(Wire, frozen=True, kw_only=True):
+    """What a node does with the repository of one volume."""
+
+    storage_id: str
+    access: RepositoryAccess
+    #: this cluster, and the tags of a new snapshot.
+    cluster: str = ""
+    tags: tuple[str, ...] = ()
+    #: the snapshots whose sizes the servers know.
+    measured: tuple[str, ...] = ()
+    #: the one to restore; "": the newest.
+    snapshot: str = ""
+    #: the parts of the data that the check reads.
+    parts: tuple[str, ...] = ()
+    append_only: bool = False
+    #: the retention, and the tag filters of the snapshots that it applies to; (): all.
+    keep: dict[str, int] = {}
+    removable: tuple[str, ...] = ()
 
 
 class StepGrant(Answer, frozen=True, kw_only=True):
     """The leader confirms that a step is current."""
 
+    #: for an operation without a `performer`, and for one with.
     access: RepositoryAccess | None = None
+    orders: tuple[RepositoryOrder, ...] = ()
+
+
+class UnlistedVolumeRequest(Write, frozen=True, kw_only=True):
+    """A node has a volume that the servers no longer list. They still did at `listed_index`."""
+
+    node_id: str
+    secret_id: str
+    volume: DynamicVolume
+    listed_index: int
 
 
 class AnonymousVolumeRequest(Write, frozen=True, kw_only=True):
@@ -169,7 +221,7 @@ VOLUME_MOVE = Operation(
     "HostVolume.Move", VolumeMoveRequest, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-move"), http="PUT /v1/volume/host/{id}/move")
 VOLUME_BACKUP = Operation(
-    "HostVolume.Backup", VolumeWrite, Empty, Kind.WRITE,
+    "HostVolume.Backup", VolumeBackupRequest, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-create"), http="PUT /v1/volume/host/{id}/backup")
 VOLUME_RESTORE = Operation(
     "HostVolume.Restore", VolumeRestoreRequest, Empty, Kind.WRITE,
@@ -178,6 +230,12 @@ VOLUME_RESTORE = Operation(
 VOLUME_CANCEL = Operation(
     "HostVolume.Cancel", VolumeWrite, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-create"), http="PUT /v1/volume/host/{id}/cancel")
+VOLUME_ACCEPT = Operation(
+    "HostVolume.Accept", VolumeWrite, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-restore"), http="PUT /v1/volume/host/{id}/accept")
+VOLUME_CONFIRM = Operation(
+    "HostVolume.Confirm", VolumeWrite, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-delete"), http="PUT /v1/volume/host/{id}/confirm")
 VOLUME_RELEASE = Operation(
     "HostVolume.Release", ReleaseRequest, Empty, Kind.WRITE,
     needs=InNamespace("register-job"), http="PUT /v1/volumes/release")
@@ -193,6 +251,8 @@ NODE_BEGIN_STEP = Operation("Node.BeginVolumeStep", StepReport, StepGrant, Kind.
 NODE_REPORT_STEP = Operation("Node.ReportVolumeStep", StepReport, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_ADD_VOLUME = Operation(
     "Node.AddAnonymousVolume", AnonymousVolumeRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
+NODE_REPORT_UNLISTED = Operation(
+    "Node.ReportUnlistedVolume", UnlistedVolumeRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_FETCH_FILES = Operation(
     "Node.FetchVolumeFiles", FetchFilesRequest, FilePage, Kind.LOCAL_READ, needs=OwnNode(), http=None)
 READ_FILES = Operation(

@@ -48,6 +48,32 @@ class VolumeResponse(Answer, frozen=True, kw_only=True):
     repository: BackupRepository | None = None
     #: why its backups cannot work.
     backup_problem: str = ""
+    #: the names of the other volumes of its application that have a `backup` block.
+    backed_up_with: tuple[str, ...] = ()
+
+
+class VolumeSummary(Wire, frozen=True, kw_only=True):
+    """A volume with its node, its jobs and its backups."""
+
+    volume: DynamicVolume
+    node_name: str = ""
+    #: its node is down or gone; a new leader is still waiting for it.
+    is_lost: bool = False
+    is_unheard: bool = False
+    #: the jobs that use it, or have their data in it.
+    jobs: tuple[str, ...] = ()
+    #: the same without those that only read it.
+    writers: tuple[str, ...] = ()
+    snapshots: int = 0
+    #: a time of day; 0: never.
+    last_backup_ns: int = 0
+    backup_problem: str = ""
+
+
+class VolumeSummariesResponse(Answer, frozen=True, kw_only=True):
+    """By namespace, name and node."""
+
+    summaries: tuple[VolumeSummary, ...] = ()
 
 
 class ClaimStub(Wire, frozen=True, kw_only=True):
@@ -100,6 +126,9 @@ VOLUME_DELETE = Operation(
     needs=InNamespace("host-volume-delete"), http="DELETE /v1/volume/host/{id}")
 VOLUME_LIST = Operation(
     "HostVolume.List", Query, VolumeListResponse, Kind.READ, needs=Filtered("host-volume-read"), http="GET /v1/volumes")
+VOLUME_SUMMARIES = Operation(
+    "HostVolume.Summaries", Query, VolumeSummariesResponse, Kind.READ,
+    needs=Filtered("host-volume-read"), http="GET /v1/volumes/summaries")
 VOLUME_GET = Operation(
     "HostVolume.Get", IdQuery, VolumeResponse, Kind.READ,
     needs=InNamespace("host-volume-read"), http="GET /v1/volume/host/{id}")

@@ -129,9 +129,11 @@ TABLE: tuple[Entry, ...] = (
     Entry("volume status", "volumes:status", "List the volumes, or show one with its allocations."),
     Entry("volume delete", "volumes:delete", "Remove a volume with its data."),
     Entry("volume move", "volume_data:move", "Move a volume and its jobs to another node."),
-    Entry("volume backup", "volume_data:backup", "Back up a volume now."),
-    Entry("volume backups", "volume_data:backups", "List the backups of volumes."),
-    Entry("volume restore", "volume_data:restore", "Replace the data of a volume with a backup."),
+    Entry("volume backup", "volume_backups:backup", "Back up a volume, or those of a job."),
+    Entry("volume backups", "volume_backups:backups", "List the backups of volumes."),
+    Entry("volume restore", "volume_backups:restore", "Replace the data of volumes with a backup."),
+    Entry("volume confirm", "volume_backups:confirm", "Confirm that a far smaller snapshot is intended."),
+    Entry("volume accept", "volume_data:accept", "Let jobs use a directory that encamp does not recognize."),
     Entry("volume cancel", "volume_data:cancel", "Cancel a move, restore or backup."),
     Entry("volume release", "volume_data:release", "Let a job start without its data."),
     Entry("volume export", "volume_data:export", "Write a volume to a tar archive."),
@@ -143,6 +145,8 @@ TABLE: tuple[Entry, ...] = (
     *plain_commands(
         "backup-target", "a backup target", "backup targets", "Manage the storage locations of backups."
     ),
+    Entry("backup-target test", "backup_targets:test", "Check that a backup target can be written."),
+    Entry("backup-target take-over", "backup_targets:take_over", "Manage the snapshots of a lost cluster."),
     Entry("route", "", "Inspect the host names under which services get HTTPS."),
     Entry("route list", "ingress:list_", "List the routes."),
     Entry("route status", "ingress:route_status", "Show why a host name does not work."),

@@ -13,7 +13,10 @@ from daemon.cli.framework import command, json_option
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import Report, clean
 from daemon.cli.with_session import with_session
+from daemon.model.errors import EncampError
 
+#: for the test of a backup target.
+TEST_S = 60.0
 R = TypeVar("R")
 #: longer than the server waits for the helper process that checks or tests a notifier.
 NOTIFIER_S = 315.0
@@ -34,6 +37,18 @@ def put(session: Session, resource: Resource[R], row: R) -> None:
     """Create or replace an object."""
     timeout_s = NOTIFIER_S if resource.table == "notifiers" else CALL_S
     session.call(resource.put, timeout_s=timeout_s, **with_payload(resource.put.request, row))
+    if resource.table == "backup_targets":
+        _test_target(session, resource.key_of(row))
+
+
+def _test_target(session: Session, name: str) -> None:
+    from daemon.api.backups import TARGET_TEST
+
+    try:
+        session.call(TARGET_TEST, name=name, timeout_s=TEST_S)
+    except EncampError as error:
+        if not error.details.get("too_old"):
+            session.console.warn(f'backup target "{name}" has failed its test: {clean(error.message)}')
 
 
 def delete(session: Session, resource: Resource[Any], key: str) -> None:

@@ -201,7 +201,7 @@ def field_text(row: object, field: str) -> str:
         return ", ".join(f"{key}={each}" for key, each in value.items())
     if isinstance(value, tuple):
         return ", ".join(map(str, value))
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    return boolean(value) if value is None or isinstance(value, bool) else str(value)
 
 
 def boolean(value: object) -> str:

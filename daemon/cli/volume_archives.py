@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import chain
 from typing import BinaryIO, cast
 
 from daemon.api.volume_data import VOLUME_EXPORT, VOLUME_IMPORT
-from daemon.cli.following.volume_follow import Meter
+from daemon.cli.following.volume_follow import Meter, await_node
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size
 from daemon.fetch.compression import Damaged, Decompressed
 from daemon.fetch.members import tar_compression
 from daemon.fetch.tar_streams import PIECE_BYTES, PieceReader, gathered
-from daemon.model.errors import InvalidInput, PeerFault, Unavailable
+from daemon.model.errors import InvalidInput, PeerFault, PermissionDenied, Unavailable
 
 
 def download(session: Session, volume: str, path: str) -> Iterator[bytes]:
@@ -39,9 +40,7 @@ def upload(session: Session, volume: str, pieces: Iterable[bytes], **where: str)
         except Damaged as error:
             raise InvalidInput(f"nothing was imported: the archive is damaged: {error}") from None
         except (Unavailable, PeerFault) as error:
-            raise Unavailable(
-                f"nothing was imported, so a job would start on an empty volume: {error.message}"
-            ) from None
+            raise Unavailable(f"nothing was imported: {error.message}") from None
         stream.send(b"")
         if (warnings := stream.recv()) is None:
             raise Unavailable(
@@ -50,6 +49,8 @@ def upload(session: Session, volume: str, pieces: Iterable[bytes], **where: str)
         stream.recv()
     for each in warnings.decode().splitlines():
         session.console.warn(clean(each))
+    with suppress(PermissionDenied):
+        await_node(session, volume, where.get("namespace") or session.namespace)
     return count
 
 

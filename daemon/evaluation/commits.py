@@ -37,6 +37,7 @@ from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.plan import Attempt, Plan
+from daemon.model.volume import ReservedRoom
 from daemon.state.changes import Changes, PlanApplied, PlansApplied, Result
 from daemon.state.commands import Command, EvalsUpsert, PlansApply, plan_apply
 
@@ -61,7 +62,10 @@ class Commits:
         alloc_of: Callable[[str], Allocation | None],
         job_of: Callable[[str, str], Job | None],
         freed: Callable[[list[str]], None],
+        reserved: Callable[[str, str], Sequence[ReservedRoom]],
     ) -> None:
+        """`reserved`: the room that a job may not take."""
+        self._reserved = reserved
         self._tracker = tracker
         self._broker = broker
         self._propose = propose
@@ -105,7 +109,7 @@ class Commits:
     def _submit_plans(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
         """In their order, and in a single log entry if they fit together."""
         plans = [attempt.plan for _, attempt in answers]
-        held = fit_together(self._tracker, plans) if answers else None
+        held = fit_together(self._tracker, plans) if answers and not self._reserved("", "") else None
         if held is None:
             for flight, attempt in answers:
                 self.submit(flight, attempt)
@@ -133,7 +137,8 @@ class Commits:
 
     def submit(self, flight: Flight, attempt: Attempt) -> None:
         """Check the plan again, reserve what fits, and propose it."""
-        checked = check_plan(self._tracker, attempt.plan, self._alloc_of)
+        with self._tracker.fleet.without(self._reserved(attempt.plan.namespace, attempt.plan.job_id)):
+            checked = check_plan(self._tracker, attempt.plan, self._alloc_of)
         plan = checked.plan
         flight.full = checked.result.full
         self.plans += 1

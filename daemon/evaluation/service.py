@@ -96,6 +96,7 @@ class EvaluationService:
             alloc_of=state.alloc,
             job_of=state.job,
             freed=self._freed,
+            reserved=lambda namespace, job_id: state.volumes.room_of_others(namespace, job_id),
         )
         self.pool = Pool(
             workers,
@@ -155,6 +156,12 @@ class EvaluationService:
                 node = self._state.node(held.node_id)
                 if node is not None:
                     self._capacity(node, changes.index)
+        for node_id, namespace, _ in changes.keys_of("reserved_room"):
+            self._freed([node_id])
+            if (quota := self._state.scopes.quota_of(namespace)) is not None:
+                self._again_from_blocked(
+                    self.blocked.unblock_quota(quota.name, changes.index, self._now_ns())
+                )
         for name in changes.quota_room:
             self._again_from_blocked(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
         self._wake()

@@ -12,6 +12,8 @@ Not here: updates of the fleet (tracker.py on the server, deltas.py elsewhere); 
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import numpy as np
@@ -23,6 +25,7 @@ from daemon.fleet.holders import count_holders, counted
 from daemon.fleet.reservations import Reservation, reservation_of
 from daemon.fleet.units import Units
 from daemon.model.plan import Plan
+from daemon.model.volume import ReservedRoom
 
 RESOURCES = ("cpu", "memory", "disk", "allocations")
 _NO_PORTS: frozenset[int] = frozenset()
@@ -149,6 +152,21 @@ class Fleet:
             self.note_port(row, port, was)
         for row, units in held.units:
             count_holders(self.units.own, row, units, 1)
+
+    @contextmanager
+    def without(self, rooms: Iterable[ReservedRoom]) -> Iterator[None]:
+        """Within the block, the room that moves and restores have reserved counts as used."""
+        known = [room for room in rooms if room.node_id in self.row_of]
+        for room in known:
+            row = self.row_of[room.node_id]
+            column = np.array(room.amounts, dtype=np.int64)[:, None]
+            ports = tuple((row, port) for port in room.ports)
+            self.hold(room.operation_id, Reservation(np.array([row], dtype=np.int64), column, ports))
+        try:
+            yield
+        finally:
+            for room in known:
+                self.unhold(room.operation_id)
 
     def _count_own(self, held: Reservation, amounts: Ints) -> None:
         at = cells(held.rows, self.length)

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
+from daemon.model.budget import QuotaView
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType, NodeStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import EvalInput, NodeView
+from daemon.model.quota import charge_of
+from daemon.model.volume import ReservedRoom
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
@@ -51,6 +57,10 @@ def eval_input(
     asked = evaluation.triggered_by == Trigger.JOB_REGISTER
     nodes = _nodes(state, allocs, now_ns, asked=asked) if allocs else ()
     scopes = state.scopes
+    reserved = state.volumes.room_of_others(namespace, job_id)
+    quota = scopes.quota_of(namespace)
+    if reserved and quota is not None:
+        quota = _with_reserved(state, quota, reserved)
     return EvalInput(
         evaluation=evaluation,
         job=job,
@@ -65,7 +75,8 @@ def eval_input(
         claims=state.volumes.claims(namespace, job_id),
         bindings=state.volumes.bindings(namespace, job_id),
         csi=state.volumes.csi.view(*users) if users else None,
-        quota=scopes.quota_of(namespace),
+        reserved=reserved,
+        quota=quota,
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
         index=state.index,
@@ -73,6 +84,19 @@ def eval_input(
         seed=seed,
         attempt=attempt,
     )
+
+
+def _with_reserved(state: State, quota: QuotaView, reserved: Iterable[ReservedRoom]) -> QuotaView:
+    """An allocation that follows its volume keeps its share of the quota until it is replaced."""
+    used = Counter(quota.used)
+    for room in reserved:
+        theirs = state.scopes.quota_of(room.namespace)
+        if theirs is None or theirs.name != quota.name:
+            continue
+        for alloc in state.volumes.awaiting(room):
+            if not alloc.counts_in_quota:
+                used.update(charge_of(alloc.allocated_resources))
+    return replace(quota, used=dict(used))
 
 
 def _compares_starts(job: Job | None) -> bool:

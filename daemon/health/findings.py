@@ -20,6 +20,7 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import PeriodicConfig
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.server import ServerHealth
+from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import UNAVAILABLE, DynamicVolume
 from daemon.model.wording import iso, many, size, span
 
@@ -70,6 +71,7 @@ class Facts:
     ca_expires_ns: int = 0
     targets: Sequence[BackupTarget] = ()
     repositories: Sequence[BackupRepository] = ()
+    writer: BackupWriter | None = None
     volumes: Sequence[DynamicVolume] = ()
     #: name -> why it fails, or "". None: not known.
     notifiers: dict[str, str] | None = None
@@ -412,6 +414,19 @@ def _backups(facts: Facts) -> _Found:
                 facts, f"the state in {row.target}", row, row.newest_ns + 2 * intervals[row.target], advice
             )
     yield from _volume_backups(facts)
+    if facts.writer is not None:
+        yield from _inheritance(facts.writer, facts.targets)
+
+
+def _inheritance(writer: BackupWriter, targets: Sequence[BackupTarget]) -> _Found:
+    if writer.is_rehearsal:
+        text = "this cluster is a rehearsal: it takes no backups, and notifies nobody"
+        yield "warning", text, "To make it real, restore the state without -rehearsal."
+    elif writer.predecessors and (
+        names := [each.name for each in targets if each.name not in writer.took_over_ns]
+    ):
+        text = f"the snapshots of cluster {writer.predecessors[0]} are never removed from {_names(names)}"
+        yield "note", text, "If that cluster is gone for good, run `encamp backup-target take-over TARGET`."
 
 
 def _volume_backups(facts: Facts) -> _Found:
@@ -465,6 +480,14 @@ def _backup(
     )
     if row.error:
         return "warning", f"{text}; the last attempt has failed: {row.error}", advice
+    if row.shrunk:
+        return (
+            "warning",
+            f"{text}; {row.shrinkage}",
+            f"See `encamp volume backups {shlex.quote(row.volume_name)}`.",
+        )
+    if row.warning:
+        return "warning", f"{text}; {row.warning}", "Check the target's storage."
     if row.newest_ns and 0 < due_ns < facts.now_ns - _HOUR_NS:
         return "warning", f"{text}, and the next is overdue", advice
     return "ok" if row.newest_ns else "note", text, ""

@@ -15,6 +15,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import TaskGroup
 from daemon.model.tasks import MISSING_INPUT, EventType, TaskState
+from daemon.model.volume import PAUSE_REASON
 from daemon.state.state import State
 
 #: how long the tasks of a replacement may be kept from starting, where nothing suggests that this will end.
@@ -31,6 +32,11 @@ def has_broken_down(alloc: Allocation) -> bool:
         task.last_check_event == EventType.CHECK_PENDING for task in alloc.task_states.values()
     )
     return is_still_down or bool(alloc.preempted_by_allocation) or _was_failing(alloc)
+
+
+def was_paused(alloc: Allocation) -> bool:
+    """Whether the last restart of its tasks was for a volume operation, which may take until `healthy_deadline`."""
+    return any(task.restart_reason == PAUSE_REASON for task in alloc.task_states.values())
 
 
 def _was_failing(alloc: Allocation) -> bool:
@@ -69,7 +75,7 @@ class Transitions:
         ):
             return False
         usual_ns = self._start_time_ns(alloc)
-        if not is_group_down or usual_ns is None:
+        if not is_group_down or usual_ns is None or was_paused(alloc):
             return True
         if any(_last_run_ns(task) < usual_ns + 2 * _STALL_NS for task in restarted):
             return False  # it may be restarted faster than it can come up

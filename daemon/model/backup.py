@@ -1,10 +1,16 @@
 """Backups with restic: where they are stored, when they are taken, and which exist. Pure."""
 
 import re
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import ClassVar
+
+from msgspec.structs import replace
 
 from daemon.model.acl import Sealed
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
+from daemon.model.snapshots import UNNAMED, BackupWriter, Snapshot
 
 #: the attribute of a node that has restic.
 RESTIC_ATTRIBUTE = "encamp.restic"
@@ -12,6 +18,11 @@ RESTIC_ATTRIBUTE = "encamp.restic"
 KEEP_KEYS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 #: the state lists only the newest snapshots of a repository.
 SNAPSHOTS_LISTED = 200
+#: the stored data is verified in so many parts, one for each day.
+_PARTS = 30
+DAY_NS = 24 * 3600 * NS_PER_S
+#: a scheduled backup is retried after this error.
+AGENT_RESTARTED = "the agent was restarted before the volumes were read"
 _LOCATION = r"/|(local:/|(s3|sftp|rest|b2|azure|gs|swift|rclone):.)"
 #: variables that only select and unlock a storage. Others, such as PATH, would let their author run programs on nodes.
 _CREDENTIAL = r"(AWS|B2|AZURE|GOOGLE|OS|ST|RESTIC_REST|RESTIC_AWS)_[A-Z0-9_]+|RESTIC_CACERT|(HTTPS?|NO)_PROXY"
@@ -22,12 +33,18 @@ _INDIRECT = r"AWS_.*_FILE|GOOGLE_EXTERNAL_.*"
 class BackupTarget(Wire, frozen=True, kw_only=True):
     """A storage location, below which each volume has a restic repository."""
 
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("append_only", "verify_data"), 5)
+
     name: str
     repository: str = ""
     #: the path of a variable in the default namespace, whose items are restic's environment.
     secrets: str = ""
     #: how often the leader stores the cluster's state there; 0: never.
     snapshot_interval_ns: int = 0
+    #: the storage refuses deletions, so no snapshot is ever removed.
+    append_only: bool = False
+    #: checks also read a share of the data. None: as before, which for a new target is true.
+    verify_data: bool | None = None
     create_index: int = 0
     modify_index: int = 0
 
@@ -37,6 +54,8 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
 
     The record is never deleted, because its backups cannot be read without the password in `secret`.
     """
+
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(("details", "shrunk", "warning", "verified_day"), 5)
 
     target: str
     folder: str
@@ -50,6 +69,14 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     error: str = ""
     #: the time of the newest snapshot that has vanished with its repository.
     lost_ns: int = 0
+    #: more about `snapshots`, unless an older agent has listed them.
+    details: tuple[Snapshot, ...] = ()
+    #: a snapshot that is far smaller than the one before it. None is removed until somebody confirms that.
+    shrunk: str = ""
+    #: why the last backup has not removed old snapshots.
+    warning: str = ""
+    #: when a share of the data was last read, in days since 1970.
+    verified_day: int = 0
     create_index: int = 0
     modify_index: int = 0
 
@@ -60,6 +87,49 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     @property
     def newest_ns(self) -> int:
         return max(self.snapshots.values(), default=0)
+
+    @property
+    def listed(self) -> list[Snapshot]:
+        """The oldest first."""
+        known = {each.id: each for each in self.details}
+        found = (
+            known.get(id_) or Snapshot(id=id_, time_ns=time_ns) for id_, time_ns in self.snapshots.items()
+        )
+        return sorted(found, key=lambda each: each.time_ns)
+
+    @property
+    def shrinkage(self) -> str:
+        """A clause about `shrunk`, or ""."""
+        if not self.shrunk:
+            return ""
+        return (
+            f"snapshot {self.shrunk} is far smaller than the one before it, so none is removed; if that is intended, "
+            f"run `encamp volume confirm -namespace {self.namespace} {self.volume_id[:8]}`"
+        )
+
+    def with_details(self, listing: Sequence[Snapshot], writer: BackupWriter) -> "BackupRepository":
+        """Keeps the sizes that the listing lacks, and compares this cluster's new snapshots with their predecessors."""
+        measured = {each.id: each for each in self.details if each.size_bytes is not None}
+        details = tuple(measured.get(each.id, each) for each in listing)
+        own = [each for each in details if each.cluster in writer.lineage and each.size_bytes is not None]
+        drops = (
+            after.id
+            for before, after in pairwise(own)
+            if after.id not in measured and after.cluster != UNNAMED and after.is_far_smaller_than(before)
+        )
+        # the state shrinks with every garbage collection
+        shrunk = next(drops, "") if self.volume_id else ""
+        return replace(self, details=details, shrunk=self.shrunk or shrunk)
+
+    def due_parts(self, today: int) -> tuple[str, ...]:
+        """restic's names for the parts of the data whose days have come since the last check."""
+        if not self.verified_day or self.verified_day > today:
+            days = range(today, today + 1)
+        else:
+            days = range(self.verified_day + 1, today + 1)
+        if len(days) >= _PARTS:
+            return ("100%",)
+        return tuple(f"{day % _PARTS + 1}/{_PARTS}" for day in days)
 
 
 class RepositoryAccess(Wire, frozen=True, kw_only=True):
@@ -72,6 +142,11 @@ class RepositoryAccess(Wire, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         """Without the secrets."""
         return f"RepositoryAccess({self.location})"
+
+
+def not_removed(why: str) -> str:
+    """The warning of a backup whose retention has failed."""
+    return f"old snapshots were not removed: {why}. If the storage forbids that, give its target `append_only = true`"
 
 
 def check_target(target: BackupTarget) -> None:

@@ -18,7 +18,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.model.volume import Binding, DynamicVolume, VolumeClaim, VolumeWriter
+from daemon.model.volume import Binding, DynamicVolume, ReservedRoom, VolumeClaim, VolumeWriter
 
 
 class AllocStop(Wire, frozen=True, kw_only=True):
@@ -175,6 +175,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     claims: tuple[VolumeClaim, ...] = ()
     #: where its allocation indexes have their data.
     bindings: tuple[Binding, ...] = ()
+    #: what moves and restores have reserved for other jobs.
+    reserved: tuple[ReservedRoom, ...] = ()
     #: the CSI volumes that its groups may use; None: there are none.
     csi: CSIView | None = None
     #: the quota of the job's namespace, if it limits anything in this region.

@@ -75,6 +75,13 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return False
 
     @property
+    def restart_reason(self) -> str:
+        """Why its node has last stopped it for a restart, or ""."""
+        return next(
+            (event.message for event in reversed(self.events) if event.type == EventType.RESTART_SIGNALED), ""
+        )
+
+    @property
     def last_check_event(self) -> str:
         """The type of the newest event about a check, or ""."""
         return next((event.type for event in reversed(self.events) if event.type in CHECK_EVENTS), "")

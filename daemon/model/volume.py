@@ -32,12 +32,19 @@ MOUNT_FLAGS = ("ro", "rw", "noexec", "nosuid", "nodev", "noatime", "nodiratime")
 #: a volume that can be mounted. The others wait for their node, or were lost with it.
 READY = "ready"
 PENDING, UNAVAILABLE, DELETING = "pending", "unavailable", "deleting"
+UNFILLED = "unfilled"
 VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 #: the plugin that every node has.
 MKDIR = "mkdir"
 #: the kinds of operations, and the feature level that has added them and bindings.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
 OPERATIONS_SINCE = 4
+#: an operation that only reads which snapshots exist.
+LISTING = "listing"
+#: the feature level of pauses, backups of several volumes, the writers of snapshots and the identity of directories.
+PAUSES_SINCE = 5
+#: the reason in the events of a task that an operation has stopped inside its allocation.
+PAUSE_REASON = "It is paused for a backup, move or restore of its volume"
 
 
 def plugin_attribute(plugin_id: str) -> str:
@@ -55,19 +62,51 @@ class Step(StrEnum):
     #: wait until the batch jobs among the users have finished, because they would start over, and then
     #: until the disruption budget allows the stop of the others.
     WAIT = "wait"
-    #: wait until all users have ended.
+    #: wait until all users have ended or, with `pauses`, until their tasks have.
     STOP = "stop"
     #: open the repository, so that no task is stopped for a backup that cannot succeed.
     CHECK = "check"
     BACKUP = "backup"
     OFFLINE_BACKUP = "offline-backup"
     PRUNE = "prune"
+    #: a first pass over the files while the users run, so that their pause is short.
+    UPLOAD = "upload"
+    #: the node pauses the users, reads the volumes, and resumes the users without asking a server.
+    PAUSED_BACKUP = "paused-backup"
+    LIST = "list"
+
+    @property
+    def uses_restic(self) -> bool:
+        return self not in (Step.COPY, Step.SYNC, Step.WAIT, Step.STOP)
+
+
+class Adoption(StrEnum):
+    """Which directory gives a volume its identity."""
+
+    NONE = ""
+    ANY = "any"
+    #: its backups have data, so an empty directory may be a bare mount point.
+    UNLESS_EMPTY = "unless-empty"
+    #: any, because an operator has said so.
+    ACCEPTED = "accepted"
+
+
+class OperationResult(Wire, frozen=True, kw_only=True):
+    """How an operation has ended."""
+
+    id: str
+    error: str = ""
+    warning: str = ""
+    snapshot: str = ""
 
 
 class VolumeOperation(Wire, frozen=True, kw_only=True):
     """A move, restore or backup; see daemon/state/apply/volume_operations.py."""
 
-    newer: ClassVar[dict[str, int]] = {"is_scheduled": 5}
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("is_scheduled", "pauses", "performer", "cluster", "skips_space_check", "warning", "previous"),
+        PAUSES_SINCE,
+    )
 
     id: str
     kind: str
@@ -85,6 +124,16 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     jobs: tuple[str, ...] = ()
     #: a backup that its `cron` has begun.
     is_scheduled: bool = False
+    #: the users keep their allocations until the switch.
+    pauses: bool = False
+    #: the id of the record that runs restic for all of them; "": the operation has one volume, and no tags.
+    performer: str = ""
+    #: the writer whose snapshots are restored.
+    cluster: str = ""
+    skips_space_check: bool = False
+    warning: str = ""
+    #: the operation before it, whose caller may not have seen its end yet.
+    previous: OperationResult | None = None
     #: when the current step began, or the operation ended.
     modify_time_ns: int = 0
 
@@ -103,6 +152,10 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     stop_tasks: bool = False
 
     @property
+    def schedule(self) -> tuple[str, str]:
+        return self.cron, self.time_zone
+
+    @property
     def capabilities(self) -> list[str]:
         """What a caller needs to set it, or to take such a backup."""
         return ["alloc-exec"] * bool(self.before) + ["alloc-lifecycle"] * self.stop_tasks
@@ -112,8 +165,13 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     """One volume. `capabilities`: the pairs of access mode and attachment mode that it supports."""
 
     #: only records with a revision have the fields after it.
-    newer: ClassVar[dict[str, int]] = {"revision": 2} | dict.fromkeys(
-        ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"), OPERATIONS_SINCE
+    newer: ClassVar[dict[str, int]] = (
+        {"revision": 2}
+        | dict.fromkeys(
+            ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"),
+            OPERATIONS_SINCE,
+        )
+        | dict.fromkeys(("identity", "adoption", "is_unfilled"), PAUSES_SINCE)
     )
 
     id: str
@@ -148,6 +206,11 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     copy_of: str = ""
     #: for the earlier data: where the volume went.
     superseded_by: str = ""
+    #: see daemon/model/directories.py. `adoption` asks the node for a new one.
+    identity: str = ""
+    adoption: Adoption = Adoption.NONE
+    #: it waits for an import or a restore.
+    is_unfilled: bool = False
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -165,10 +228,24 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     @property
     def step_to_perform(self) -> Step | None:
         """The current step, if it waits for this record's node."""
-        is_ours = bool(self.copy_of) == (self.step in (Step.COPY, Step.SYNC, Step.RESTORE))
-        return (
-            self.step if is_ours and self.operation is not None and not self.operation.is_step_done else None
-        )
+        operation, step = self.operation, self.step
+        if operation is None or step is None or operation.is_step_done:
+            return None
+        if operation.performer and step.uses_restic:
+            is_ours = operation.performer == self.id
+        else:
+            is_ours = bool(self.copy_of) == (step in (Step.COPY, Step.SYNC, Step.RESTORE))
+        return step if is_ours else None
+
+    @property
+    def place(self) -> str:
+        """Where its data is, in the words of `superseded_by`."""
+        return f"{self.host_path} on node {self.node_id[:8]}"
+
+    @property
+    def is_found(self) -> bool:
+        """True for a copy that a restored state cannot explain, and that may have the newest data."""
+        return bool(self.copy_of) and not (self.superseded_by or self.step) and self.state != DELETING
 
     @property
     def is_offline(self) -> bool:
@@ -178,8 +255,12 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     @property
     def status(self) -> str:
         """Its state for people and for placements, which need READY."""
+        if self.is_found:
+            return "found"
         if self.copy_of and self.state != DELETING:
             return "superseded" if self.superseded_by else "incoming"
+        if self.is_unfilled and self.state == READY:
+            return UNFILLED
         return "offline" if self.is_offline else self.state
 
     def operating(self, **changes: Any) -> "DynamicVolume":
@@ -206,6 +287,16 @@ class VolumeOutcome(Wire, frozen=True, kw_only=True):
     host_path: str = ""
     capacity_bytes: int = 0
     error: str = ""
+    identity: str = ""
+    is_filled: bool = False
+
+
+def outdated(place: str) -> str:
+    """The error with which a node says where the data of a volume went. Servers compare the whole text."""
+    return (
+        f"its data is outdated: it was replaced by {place}, which the cluster's restored state does not know; "
+        "see `encamp help backups`"
+    )
 
 
 def settled(volume: DynamicVolume, outcome: VolumeOutcome) -> DynamicVolume | None:
@@ -216,12 +307,38 @@ def settled(volume: DynamicVolume, outcome: VolumeOutcome) -> DynamicVolume | No
         return replace(volume, state_description=outcome.error) if outcome.error else None
     if outcome.error:
         return replace(volume, state=UNAVAILABLE, state_description=outcome.error)
+    if volume.adoption and outcome.identity:
+        volume = replace(volume, identity=outcome.identity, adoption=Adoption.NONE)
     return replace(
         volume,
+        is_unfilled=volume.is_unfilled and not outcome.is_filled,
         state=READY,
         state_description="",
         host_path=outcome.host_path,
         capacity_bytes=outcome.capacity_bytes,
+    )
+
+
+class ReservedRoom(Wire, frozen=True, kw_only=True):
+    """What the jobs of a move or restore will need on its destination. Other jobs cannot take it."""
+
+    operation_id: str
+    node_id: str
+    namespace: str
+    job_ids: tuple[str, ...]
+    #: cpu MHz, memory MB, disk MB, allocations.
+    amounts: tuple[int, ...]
+    ports: tuple[int, ...] = ()
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        return self.node_id, self.namespace, self.operation_id
+
+
+def ends_before_move(group: TaskGroup) -> bool:
+    """Whether its allocations cannot be paused for a move, because a poststop task may write to the volume."""
+    return any(
+        task.volume_mounts and task.lifecycle and task.lifecycle.hook == "poststop" for task in group.tasks
     )
 
 

@@ -53,6 +53,7 @@ class Allocations:
         self._collector = collector
         self._scope = Scope("runners", on_failure=self._runner_failed)
         self._is_ending = False
+        self._is_closed = False
         #: stops that wait for the allocations that depend on theirs.
         self._stops: dict[str, Placed] = {}
         #: allocations that are stopping because the servers do not know them.
@@ -156,6 +157,22 @@ class Allocations:
         """The allocations that have this volume and have not ended."""
         living = (runner for runner in self.runners.values() if not runner.done.is_set())
         return [each for each in living if asks_for(each.placed.alloc, each.placed.group, volume)]
+
+    def first_to_stop(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+        return ordering.unneeded(runners)
+
+    def resume_paused(self, runners: Sequence[AllocRunner], key: str) -> None:
+        """End a pause. Each allocation first waits for the paused ones that it depends on."""
+        if self._is_closed:
+            return
+        paused = [each for each in self.runners.values() if each.core.pauses]
+        for runner in runners:
+            resuming = self._unpause(runner, ordering.siblings(runner, paused), key, self.deps.now_ns())
+            self._scope.spawn(resuming, f"pause of {runner.alloc_id}")
+
+    async def _unpause(self, runner: AllocRunner, others: list[AllocRunner], key: str, now_ns: int) -> None:
+        await ordering.await_dependencies(runner, others, now_ns)
+        runner.post(i.Unpause(key=key))
 
     def driver_event(self, event: DriverEvent) -> None:
         """Add a driver's message to the events of its task."""
@@ -301,6 +318,7 @@ class Allocations:
 
     async def close(self) -> None:
         """End the runners, and leave their tasks as they are."""
+        self._is_closed = True
         await self._scope.close()
 
 

@@ -7,7 +7,7 @@ together, each waits for those that depend on it. Both waits have a limit, so a 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from daemon.model.base import NS_PER_S
@@ -33,6 +33,16 @@ def needs(job: Job, group: TaskGroup) -> dict[str, str]:
     return {name: condition for name, condition in found.items() if name != group.name}
 
 
+def unneeded(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+    """The allocations on which none of the others depends."""
+    needed = {
+        (each.placed.job.key, name) for each in runners for name in needs(each.placed.job, each.placed.group)
+    }
+    found = [each for each in runners if (each.placed.job.key, each.placed.group.name) not in needed]
+    # two versions of a job may need each other's groups
+    return found or list(runners)
+
+
 def siblings(runner: AllocRunner, runners: Iterable[AllocRunner]) -> list[AllocRunner]:
     """The other allocations of its job that have not ended; none if the job has no order to keep."""
     job = runner.placed.job
@@ -41,7 +51,7 @@ def siblings(runner: AllocRunner, runners: Iterable[AllocRunner]) -> list[AllocR
 
 
 async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boot_ns: int) -> None:
-    """After a reboot: wait until each group that it needs has a ready allocation, if that group has any here."""
+    """After a reboot or a pause: wait until each group that it needs has a ready allocation, if it has any here."""
     job = runner.placed.job
 
     def is_met(name: str, condition: str) -> bool:

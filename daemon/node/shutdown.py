@@ -30,15 +30,7 @@ def _stage(runner: AllocRunner) -> int:
 
 def _next_to_stop(running: list[AllocRunner]) -> list[AllocRunner]:
     stage = min(map(_stage, running), default=0)
-    due = [runner for runner in running if _stage(runner) == stage]
-    needed = {
-        (runner.placed.job.key, name)
-        for runner in due
-        for name in ordering.needs(runner.placed.job, runner.placed.group)
-    }
-    unneeded = [runner for runner in due if (runner.placed.job.key, runner.placed.group.name) not in needed]
-    # two versions of a job may need each other's groups
-    return unneeded or due
+    return ordering.unneeded([runner for runner in running if _stage(runner) == stage])
 
 
 async def _stop(runner: AllocRunner) -> None:

@@ -45,7 +45,7 @@ class Watch:
         arrived: Arrived,
         vanished: Callable[[list[str]], Awaitable[None]],
         held: Callable[[Collection[str]], None],
-        volumes: Callable[[Collection[DynamicVolume]], None] = lambda _: None,
+        volumes: Callable[[Collection[DynamicVolume], int], None] = lambda *_: None,
         csi: Callable[[Collection[CSIAttachment], Collection[ControllerCall]], None] = lambda *_: None,
     ) -> None:
         self._identity = identity
@@ -100,7 +100,7 @@ class Watch:
         self._cluster_id = answer.cluster_id
         self.state_index = answer.state_index
         self._held(answer.held)
-        self._volumes(answer.volumes)
+        self._volumes(answer.volumes, answer.state_index)
         self._csi(answer.csi_attachments, answer.csi_calls)
         if not answer.is_partial:
             await self._keep_only(answer.allocs)

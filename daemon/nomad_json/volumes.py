@@ -27,7 +27,15 @@ def _capabilities(volume: DynamicVolume, found: dict[str, Any]) -> None:
 
 shape(
     DynamicVolume,
-    hidden=("capabilities", "revision", "directory", "backup_tried_ns"),
+    hidden=(
+        "capabilities",
+        "revision",
+        "directory",
+        "backup_tried_ns",
+        "identity",
+        "adoption",
+        "is_unfilled",
+    ),
     constants={"CreateTime": 0, "ModifyTime": 0},
     ignored=(_CAPABILITIES, "Allocations", "CreateTime", "ModifyTime"),
     finish=_capabilities,

@@ -16,6 +16,9 @@ from plugins import mounts, syscalls
 def main(folder: str, *command: str) -> None:
     syscalls.die_with_parent(signal.SIGINT)  # restic then removes its lock
     os.nice(10)
+    # the agent is protected from the OOM killer, which would rather end tasks than a large prune
+    with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
+        file.write("500")
     if folder:
         # without the right to mount, the agent isolates no task from its files either
         with suppress(PermissionError):

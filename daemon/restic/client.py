@@ -15,19 +15,22 @@ import os
 import re
 import signal
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import IO, Any
+from urllib.parse import quote
 
 import psutil
+from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.model.backup import SNAPSHOTS_LISTED, RepositoryAccess
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
+from daemon.model.snapshots import UNNAMED, Snapshot
 from plugins import syscalls
 from plugins.python_command import find_program, python_command
 
@@ -42,6 +45,14 @@ _LINE_MAX = 64 * 1024 * 1024
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "SSH_AUTH_SOCK", "PYTHONPATH")
 #: restic's exit code after a snapshot without some files.
 _INCOMPLETE = 3
+#: how the backends of restic before 0.17 say that there is no repository.
+_MISSING = re.compile(
+    r"no such file|does not exist|doesn't exist|not found|b2_download_file_by_name: 404", re.IGNORECASE
+)
+#: the only tag of a snapshot that merely uploads data, and its time, so that restic's `latest` is never one of these.
+_UPLOAD, _UPLOAD_TIME = "not-a-backup=", "2000-01-01 00:00:00"
+#: a storage that refuses deletions makes each attempt slow.
+_FORGET_S = 15.0
 #: (bytes done, bytes in all).
 Progress = Callable[[int, int], None]
 
@@ -52,6 +63,10 @@ class ResticError(Conflict):
 
 class WrongPassword(ResticError):
     """No key of the repository has this password."""
+
+
+class Locked(ResticError):
+    """Another restic uses the repository, or has left its lock behind."""
 
 
 def state_password(wrapping_key: bytes) -> str:
@@ -117,8 +132,9 @@ class Restic:
         self._access = access
         self._options = ("--cache-dir", str(cache), "--cleanup-cache") if cache else ("--no-cache",)
 
-    async def prepare(self) -> bool:
+    async def prepare(self, stall_s: float = 0.0) -> bool:
         """Make sure that the repository can be locked and written. Returns whether it had to be created."""
+        stall_s = stall_s or OPEN_S
         above = os.path.dirname(self._access.location.removeprefix("local:"))
         # restic would create it, and fill the disk on which a share should be mounted
         if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
@@ -126,36 +142,96 @@ class Restic:
                 f"the directory {above} of the backup target does not exist on this machine; create or mount it"
             )
         try:
-            await self._run(_Run(stall_s=OPEN_S), "unlock")
+            await self._run(_Run(stall_s=stall_s), "unlock")
         except ResticError as error:
-            if not re.search("no such file|does not exist|not found", error.message, re.IGNORECASE):
+            if not _MISSING.search(error.message):
                 raise
-            await self._run(_Run(stall_s=OPEN_S), "init")
+            await self._run(_Run(stall_s=stall_s), "init")
             return True
-        await self._run(_Run(stall_s=OPEN_S), "key", "list")
+        await self._run(_Run(stall_s=stall_s), "key", "list")
         return False
 
-    async def check(self) -> None:
-        """Verify that the repository has all files that its snapshots need, without reading their contents."""
-        await self._run(_Run(), "check", "--with-cache")
+    async def check(self, parts: Sequence[str] = ()) -> None:
+        """Verify that the repository has all files that its snapshots need, and read these parts of their contents."""
+        for options in [[f"--read-data-subset={part}"] for part in parts] or [[]]:
+            try:
+                try:
+                    await self._run(_Run(), "check", "--with-cache", *options)
+                except Locked:
+                    await self._run(_Run(), "check", "--with-cache", "--no-lock", *options)
+            except ResticError as error:
+                raise ResticError(
+                    f"the check of the repository has failed: {error.message}. `encamp help backups` shows how to "
+                    "repair it"
+                ) from None
 
-    async def snapshots(self) -> dict[str, int]:
-        """The short ids of the newest snapshots with their times, the oldest first."""
-        listed = await self._run(_Run(stall_s=OPEN_S), "snapshots", "--no-lock") or []
-        found = sorted((datetime.fromisoformat(each["time"]).timestamp(), each["id"][:8]) for each in listed)
-        return {id_: int(time_s * NS_PER_S) for time_s, id_ in found[-SNAPSHOTS_LISTED:]}
+    async def _listed(self) -> list[dict[str, Any]]:
+        return await self._run(_Run(stall_s=OPEN_S), "snapshots", "--no-lock") or []
 
-    async def back_up(self, folder: str, progress: Progress, stall_s: float) -> None:
+    async def snapshots(self) -> list[Snapshot]:
+        """The newest backups, the oldest of them first."""
+        return _backups(await self._listed())[-SNAPSHOTS_LISTED:]
+
+    async def newest_of(self, folder: str, cluster: str) -> Snapshot | None:
+        """This cluster's last backup of a directory."""
+        found = _backups(each for each in await self._listed() if each["paths"] == [folder])
+        return next((each for each in reversed(found) if each.cluster in (cluster, UNNAMED)), None)
+
+    async def with_sizes(
+        self, snapshots: Sequence[Snapshot], measured: Collection[str], stored: Snapshot | None
+    ) -> list[Snapshot]:
+        """restic before 0.17 lists no sizes, so measure the newest two, unless they are known."""
+        found = []
+        for snapshot in snapshots:
+            size_bytes, files = snapshot.size_bytes, snapshot.files
+            if stored is not None and snapshot.id == stored.id:
+                size_bytes, files = stored.size_bytes, stored.files
+            elif size_bytes is None and snapshot.id not in measured and snapshot in snapshots[-2:]:
+                # a damaged snapshot must not hide the others. The count would include directories
+                with suppress(ResticError):
+                    size_bytes, _ = await self.restore_size(snapshot.id)
+            found.append(replace(snapshot, size_bytes=size_bytes, files=files))
+        return found
+
+    async def restore_size(self, snapshot: str) -> tuple[int, int]:
+        """The bytes and the inodes that a snapshot needs on a disk."""
+        stats = await self._run(_Run(), "stats", "--no-lock", snapshot)
+        return stats["total_size"], stats.get("total_file_count", 0)
+
+    async def _back_up(self, run: _Run, parent: str, *options: str) -> Snapshot:
+        # without either option, restic would choose a parent, which may be another cluster's
+        base = f"--parent={parent}" if parent else "--force"
+        summary = await self._run(run, "backup", base, *options, "--", os.path.basename(run.folder))
+        return _summarized(Snapshot(id=summary["snapshot_id"][:8], time_ns=0), summary)
+
+    async def back_up(
+        self, folder: str, parent: str, tags: Iterable[str], progress: Progress, stall_s: float = 0.0
+    ) -> Snapshot:
         """Store a snapshot with this directory as its only entry. An incomplete snapshot is removed."""
         run = _Run(folder=folder, progress=progress, stall_s=stall_s)
-        summary = await self._run(run, "backup", "--", os.path.basename(folder))
+        stored = await self._back_up(run, parent, *_tag_options(tags))
         if run.unread:
-            await self._run(_Run(), "forget", summary["snapshot_id"])
+            await self.forget([stored.id])
             raise ResticError(f"restic could not read all files: {run.unread}")
+        return stored
 
-    async def back_up_file(self, name: str, file: IO[bytes]) -> None:
+    async def upload(self, folder: str, parent: str, cluster: str, progress: Progress) -> str:
+        """Store the files in a snapshot that is no backup, but a parent for the next. Returns its id."""
+        run = _Run(folder=folder, progress=progress)
+        return (await self._back_up(run, parent, f"--tag={_UPLOAD}{cluster}", f"--time={_UPLOAD_TIME}")).id
+
+    async def forget(self, snapshots: Sequence[str]) -> None:
+        """Their data stays until the next `prune`."""
+        if snapshots:
+            await self._run(_Run(stall_s=_FORGET_S), "forget", *snapshots)
+
+    async def forget_uploads(self, cluster: str) -> None:
+        own = [each["id"] for each in await self._listed() if each.get("tags") == [_UPLOAD + cluster]]
+        await self.forget(own[:SNAPSHOTS_LISTED])
+
+    async def back_up_file(self, name: str, file: IO[bytes], tags: Iterable[str]) -> None:
         """Store a snapshot with one file."""
-        await self._run(_Run(stdin=file), "backup", "--stdin", "--stdin-filename", name)
+        await self._run(_Run(stdin=file), "backup", "--stdin", "--stdin-filename", name, *_tag_options(tags))
 
     async def restore(self, snapshot: str, folder: str, progress: Progress) -> None:
         """Write a snapshot into an empty directory. It takes no lock, so the storage may be read-only."""
@@ -171,20 +247,22 @@ class Restic:
         """Write one file of a snapshot."""
         await self._run(_Run(stdout=file), "dump", "--no-lock", snapshot, name)
 
-    async def prune(self, keep: Mapping[str, int]) -> None:
-        """Remove the snapshots that no rule keeps, whichever node has taken them. Without rules, all are kept."""
+    async def prune(self, keep: Mapping[str, int], filters: Iterable[str]) -> None:
+        """Of the snapshots that match a tag filter, remove those that no rule keeps. Without rules, all are kept."""
         if keep:
             rules = (f"--keep-{name}={count}" for name, count in keep.items())
-            await self._run(_Run(), "forget", "--prune", "--group-by=", *rules)
+            await self._run(_Run(), "forget", "--prune", "--group-by=", *rules, *_tag_options(filters))
 
-    async def set_other_passwords(self, passwords: Iterable[str]) -> None:
-        """Let these passwords open the repository too, instead of those of the last call."""
+    async def set_other_passwords(self, passwords: Iterable[str], *, keeps_earlier: bool = False) -> None:
+        """Let these passwords open the repository too, by default instead of those of earlier calls."""
         wanted = {f"cluster-key-{hashlib.sha256(each.encode()).hexdigest()[:8]}": each for each in passwords}
         keys = await self._run(_Run(), "key", "list")
         for name in wanted.keys() - {each["userName"] for each in keys}:
             with os.fdopen(syscalls.memfd_create("password"), "rb") as file:
                 os.pwrite(file.fileno(), f"{wanted[name]}\n".encode(), 0)
                 await self._run(_Run(stdin=file), "key", "add", "--user", name)
+        if keeps_earlier:
+            return
         for each in keys:
             if each["userName"].startswith("cluster-key-") and each["userName"] not in wanted:
                 await self._run(_Run(), "key", "remove", each["id"])
@@ -197,7 +275,7 @@ class Restic:
             name: os.environ[name] for name in _INHERITED if name in os.environ
         } | access.environment
         environment |= {
-            "RESTIC_REPOSITORY": access.location,
+            "RESTIC_REPOSITORY": _with_rest_credentials(access),
             "RESTIC_PASSWORD": access.password,
             "RESTIC_PROGRESS_FPS": "1",
         }
@@ -217,21 +295,57 @@ class Restic:
         code = await _supervise(process, run)
         if code == 0 or (code == _INCOMPLETE and run.folder):
             return run.result
-        why = " ".join(dict.fromkeys(run.errors)) or f"exit code {code}"
-        for secret in (
-            value
-            for name, value in access.environment.items()
-            if value and re.search("KEY|PASS|SAS|SECRET|TOKEN|PROXY", name)
-        ):
-            why = why.replace(secret, "<redacted>")
-        if "wrong password" in why:
-            raise WrongPassword(f"the password does not open the repository {access.location}")
-        if "already locked" in why:
-            why = (
-                "another restic has locked it; if that one was killed, the next backup after 30 minutes removes "
-                "the lock"
+        raise _failure(access, " ".join(dict.fromkeys(run.errors)) or f"exit code {code}")
+
+
+def _tag_options(tags: Iterable[str]) -> list[str]:
+    return [f"--tag={each}" for each in tags]
+
+
+def _summarized(snapshot: Snapshot, summary: Mapping[str, Any]) -> Snapshot:
+    return replace(
+        snapshot, size_bytes=summary.get("total_bytes_processed"), files=summary.get("total_files_processed")
+    )
+
+
+def _backups(listed: Iterable[Mapping[str, Any]]) -> list[Snapshot]:
+    found = []
+    for each in listed:
+        tags = each.get("tags") or ()
+        if not any(tag.startswith(_UPLOAD) for tag in tags):
+            time_ns = int(datetime.fromisoformat(each["time"]).timestamp() * NS_PER_S)
+            found.append(
+                _summarized(Snapshot.tagged(each["id"][:8], time_ns, tags), each.get("summary") or {})
             )
-        raise ResticError(f"restic failed on the repository {access.location}: {why}")
+    return sorted(found, key=lambda each: each.time_ns)
+
+
+def _with_rest_credentials(access: RepositoryAccess) -> str:
+    """restic before 0.16.1 reads them only from the location."""
+    user = access.environment.get("RESTIC_REST_USERNAME")
+    if not user or not access.location.startswith("rest:") or re.search("//[^/]*@", access.location):
+        return access.location
+    password = access.environment.get("RESTIC_REST_PASSWORD", "")
+    return access.location.replace("//", f"//{quote(user, safe='')}:{quote(password, safe='')}@", 1)
+
+
+def _failure(access: RepositoryAccess, why: str) -> ResticError:
+    if "wrong password" in why:
+        return WrongPassword(f"the password does not open the repository {access.location}")
+    failed = f"restic failed on the repository {access.location}"
+    if "already locked" in why:
+        return Locked(
+            f"{failed}: another restic has locked it; if that one was killed, the next backup after 30 minutes "
+            "removes the lock"
+        )
+    why = re.sub(r"//[^/\s]*:[^/\s]*@", "//", why)
+    for name, value in access.environment.items():
+        if value and re.search("KEY|PASS|SAS|SECRET|TOKEN|PROXY", name):
+            why = why.replace(value, "<redacted>")
+    if "read-only file system" in why and os.geteuid() != 0:
+        folder = os.path.dirname(access.location.removeprefix("local:"))
+        why += f". On a server without tasks, run `systemctl edit encamp`, and add ReadWritePaths={folder} to [Service]"
+    return ResticError(f"{failed}: {why}")
 
 
 async def _supervise(process: asyncio.subprocess.Process, run: _Run) -> int | None:

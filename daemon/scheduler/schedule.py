@@ -31,6 +31,9 @@ def schedule_seeing(input_: EvalInput, fleet: Fleet, look: Look) -> Attempt:
 
 def schedule(input_: EvalInput, fleet: Fleet) -> Attempt:
     """One attempt at the evaluation. Changes neither the fleet nor the input."""
+    if input_.reserved:
+        with fleet.without(input_.reserved):
+            return schedule(msgspec.structs.replace(input_, reserved=()), fleet)
     kind = input_.job.type.value if input_.job else input_.evaluation.type
     if kind in (JobType.SERVICE, JobType.BATCH):
         return generic_attempt(input_, fleet)

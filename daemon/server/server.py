@@ -234,6 +234,7 @@ class Server:
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new, bool(self.retry_join_wan))
         self.regions.authoritative = self.config.server.authoritative_region
         self.regions.is_shared_write = partial(is_shared_write, context.state)
+        self.regions.is_rehearsal = lambda: context.state.volumes.writer.is_rehearsal
         self.removal_check = RemovalCheck(log_, self.peers, context.clock)
         relay = Relay(log_, self.peers, dispatcher)
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)

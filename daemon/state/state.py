@@ -87,6 +87,13 @@ class State:
         changes = draft.finish()
         return self.reset_changes() if draft.is_reset else changes
 
+    def deleted_since_backup(self) -> dict[str, str]:
+        """By accessor, the names of the tokens that only the backup which is being restored has."""
+        if (incoming := self._tables.incoming) is None:
+            return {}
+        gone = (each for each in incoming.tokens if each.accessor_id not in self._tables.tokens)
+        return {each.accessor_id: each.name or each.accessor_id[:8] for each in gone}
+
     def apply_entry(self, index: int, data: bytes) -> Changes:
         """Apply one entry of the log as it is stored.
 

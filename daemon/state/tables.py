@@ -45,11 +45,12 @@ from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
+from daemon.model.snapshots import BackupWriter
 from daemon.model.summary import JobSummary
 from daemon.model.usage import FormerNodes
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
-from daemon.model.volume import DynamicVolume, JobBindings, VolumeClaim
+from daemon.model.volume import DynamicVolume, JobBindings, ReservedRoom, VolumeClaim
 from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import Patch, Row, StoredBlock
@@ -94,6 +95,9 @@ class Arriving(Protocol):
     def root_keys(self) -> list[RootKey]:
         """The keys that its variables need, as far as they have arrived."""
         ...
+
+    @property
+    def tokens(self) -> list[SealedToken]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,6 +206,7 @@ class Tables:
         indexed("csi_calls", ControllerCall, self.csi_calls, "csi",
                 lambda tables, row: tables.csi_calls.put((*row.key, row.node_id), row))
         self.backup_repositories = table("backup_repositories", BackupRepository, lambda row: row.key, "volumes", _FEW)
+        self.backup_writer = table("backup_writer", BackupWriter, lambda row: "", "volumes", _FEW)
         self.notifiers = of(NOTIFIERS, StoredNotifier)
         self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
         self.silences = table("silences", Silence, lambda row: row.key, "alerts", _FEW)
@@ -240,6 +245,7 @@ class Tables:
         self.auto_rebalance = table("auto_rebalance", AutoRebalance, lambda row: "", "rebalance", _FEW)
         self.former_nodes = table("former_nodes", FormerNodes, _job_key, "former_nodes")
         self.volumes = table("volumes", DynamicVolume, lambda row: row.key, "volumes")
+        self.reserved_room = table("reserved_room", ReservedRoom, lambda row: row.key, "volumes", _FEW)
         self.bindings = table("bindings", JobBindings, _job_key, "volumes")
         #: claims of a job's sticky groups.
         self.claims = table("claims", tuple[VolumeClaim, ...], lambda row: _job_key(row[0]), "volumes")

@@ -9,12 +9,15 @@ from daemon.model.alloc import Allocation
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
+from daemon.model.snapshots import BackupWriter
 from daemon.model.volume import (
     DELETING,
+    PAUSES_SINCE,
     SINGLE_WRITER,
     Binding,
     DynamicVolume,
     JobBindings,
+    ReservedRoom,
     VolumeClaim,
     VolumeWriter,
     bound_id,
@@ -107,10 +110,41 @@ class Volumes:
     def repositories(self) -> Table[str, BackupRepository]:
         return self._tables.backup_repositories
 
+    @property
+    def writer(self) -> BackupWriter:
+        """It is stored only when it differs from what the cluster's id says."""
+        return self._tables.backup_writer.get("") or BackupWriter(id=self._tables.cluster_id[:8])
+
+    def room_of_others(self, namespace: str = "", job_id: str = "") -> tuple[ReservedRoom, ...]:
+        """What moves and restores have reserved, except for this job."""
+        rows = self._tables.reserved_room
+        if not len(rows):
+            return ()
+        return tuple(row for row in rows.values() if row.namespace != namespace or job_id not in row.job_ids)
+
+    def awaiting(self, room: ReservedRoom) -> Iterator[Allocation]:
+        """The allocations that had to end, and whose replacements have not taken the room yet."""
+        for job_id in room.job_ids:
+            allocs = self._tables.allocs.by_job((room.namespace, job_id), brief=True)
+            newest = {each.name: each for each in sorted(allocs, key=lambda each: each.create_index)}
+            yield from (each for each in newest.values() if each.awaits_replacement)
+
+    def bound_id(self, job: Job) -> str:
+        """Dispatched jobs share their parent's bindings, unless they had several volumes of a name to choose from."""
+        bindings = self._tables.bindings
+        if not job.dispatched or self._tables.feature_level < PAUSES_SINCE or job.key in bindings:
+            return bound_id(job)
+        if any(group.sticky_node or group.keep_anonymous_volumes for group in job.task_groups):
+            return job.id
+        if (job.namespace, job.parent_id) in bindings:
+            return job.parent_id
+        names = [volume.name for volume in self.of_job(job)]
+        return job.parent_id if len(names) == len(set(names)) else job.id
+
     def bindings(self, namespace: str, job_id: str) -> tuple[Binding, ...]:
         """Where the allocation indexes of a job have their data."""
         job = self._tables.jobs.get((namespace, job_id))
-        row = self._tables.bindings.get((namespace, bound_id(job) if job is not None else job_id))
+        row = self._tables.bindings.get((namespace, self.bound_id(job) if job is not None else job_id))
         return row.bindings if row is not None else ()
 
     def bound(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
@@ -133,7 +167,7 @@ class Volumes:
                 )
         after = tuple(found.values())
         return (
-            JobBindings(namespace=job.namespace, job_id=bound_id(job), bindings=after)
+            JobBindings(namespace=job.namespace, job_id=self.bound_id(job), bindings=after)
             if after != before
             else None
         )
@@ -212,12 +246,16 @@ class Volumes:
             if volume is not None and not (node is not None and name in node.host_volumes):
                 yield request, volume
 
-    def _requests(self, alloc: Allocation) -> tuple[VolumeRequest, ...]:
+    def group_of(self, alloc: Allocation) -> TaskGroup | None:
+        """In the version that the allocation runs."""
         key = (alloc.namespace, alloc.job_id)
         latest = self._tables.jobs.get(key)
         old = self._tables.old_versions.get(key) or ()
         for job in (latest, *old):
             if job is not None and job.version == alloc.job_version:
-                group = job.group(alloc.task_group)
-                return tuple(requests_of(job.id, group)) if group is not None else ()
-        return ()
+                return job.group(alloc.task_group)
+        return None
+
+    def _requests(self, alloc: Allocation) -> list[VolumeRequest]:
+        group = self.group_of(alloc)
+        return requests_of(alloc.job_id, group) if group is not None else []

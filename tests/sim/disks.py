@@ -135,6 +135,9 @@ class SimVolumes:
         await asyncio.sleep(0.5)
         return f"/{volume.storage_id}", 0
 
+    async def look_at(self, volume, path):
+        return self._data.look_at(path)
+
     async def delete(self, volume):
         await asyncio.sleep(0.5)
         self.made.discard(volume.storage_id)

@@ -5,15 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import zlib
 from collections import defaultdict
+from functools import partial
+from types import SimpleNamespace
 from typing import NamedTuple
 from unittest.mock import patch
 
-from msgspec.structs import replace
-
+from daemon.model.directories import Directory
 from daemon.model.errors import Conflict
-from daemon.model.volume import Step
+from daemon.model.snapshots import Snapshot
+from daemon.node.volumes import backups
 from daemon.node.volumes.steps import Steps
+from daemon.restic.client import ResticError
 from tests.sim.process import CURRENT
 
 #: a stop and the step that needs it are at most this far apart.
@@ -35,6 +39,8 @@ class VolumeData:
         self.directories = defaultdict(tuple)
         #: volume -> the rows of each snapshot, the oldest first.
         self.snapshots = defaultdict(list)
+        #: volume -> what restic lists. The id of a snapshot ends with its position in `snapshots`.
+        self.listed = defaultdict(list)
         #: the share of steps that fail.
         self.failure_rate = 0.0
         self._accesses = []
@@ -51,28 +57,30 @@ class VolumeData:
     def last_used_s(self, volumes):
         return max(access.time_s for access in self._accesses if access.volume in volumes)
 
-    async def perform(self, steps, step, path):
-        """A step reads at its beginning, and writes at its end."""
+    async def take_time(self):
         process = CURRENT.get()
-        volume = steps._record.copy_of or steps._record.name
-        before = self.directories.copy()
         await asyncio.sleep(process.random.uniform(0.5, 2.0))
-        self._accesses.append(Access(self._world.loop.time(), volume, steps._operation.kind))
         if process.random.random() < self.failure_rate:
-            raise Conflict("the disk is full")
-        if step in (Step.COPY, Step.SYNC):
-            self.directories[path] = before[self._source_path(volume, steps._operation)]
-        elif step in (Step.BACKUP, Step.OFFLINE_BACKUP):
-            self.snapshots[volume].append(before[path])
-        elif step == Step.RESTORE:
-            if not self.snapshots[volume]:
-                raise Conflict("the repository has no snapshots")
-            self.directories[path] = self.newest_snapshot(volume)
-        elif step == Step.PRUNE:
-            listed = {f"{len(self.snapshots[volume]):08x}": process.machine.wall_ns()}
-            steps._report = replace(steps._report, snapshots=listed)
-        self._world.note(process.name, "has performed the step", step, "of", volume)
+            raise ResticError("the disk is full")
+
+    def note_step(self, record, step):
+        volume = record.copy_of or record.name
+        self._accesses.append(Access(self._world.loop.time(), volume, record.operation.kind))
+        self._world.note("the step", step, "of", volume, "has ended")
         self._world.saw(f"the step {step}")
+
+    async def copy(self, record, path):
+        """It reads at its beginning, and writes at its end."""
+        before = self.directories.copy()
+        await self.take_time()
+        self.directories[path] = before[self._source_path(record.copy_of, record.operation)]
+
+    def volume_of(self, location):
+        rows = self._world.checkers.newest_state.volumes.repositories.values()
+        return next(row.volume_name for row in rows if location.endswith(row.folder))
+
+    def look_at(self, path):
+        return Directory("memory", is_empty=not self.directories[path])
 
     def _source_path(self, volume, operation):
         for record in self._world.checkers.newest_state.volumes.in_operation(operation.id):
@@ -81,16 +89,73 @@ class VolumeData:
         raise Conflict("the source is unreachable")
 
 
+class MemoryRestic:
+    """As daemon.restic.client.Restic."""
+
+    def __init__(self, data, access, cache):
+        self._data = data
+        self._volume = data.volume_of(access.location)
+        self._listed = data.listed[self._volume]
+
+    async def prepare(self):
+        await self._data.take_time()
+        return False
+
+    async def snapshots(self):
+        return list(self._listed)
+
+    async def with_sizes(self, snapshots, measured, stored):
+        return snapshots
+
+    async def upload(self, folder, parent, cluster, progress):
+        await self._data.take_time()
+        return "upload"
+
+    async def back_up(self, folder, parent, tags, progress, stall_s):
+        """Each volume is read at another moment."""
+        await self._data.take_time()
+        stored = self._data.snapshots[self._volume]
+        stored.append(self._data.directories[folder])
+        id_ = f"{zlib.crc32(self._volume.encode()) % 65536:04x}{len(stored) - 1:04x}"
+        self._listed.append(Snapshot.tagged(id_, CURRENT.get().machine.wall_ns(), tags))
+        return self._listed[-1]
+
+    async def forget(self, snapshots):
+        self._listed[:] = [each for each in self._listed if each.id not in snapshots]
+
+    async def restore(self, snapshot, folder, progress):
+        await self._data.take_time()
+        self._data.directories[folder] = self._data.snapshots[self._volume][int(snapshot[4:], 16)]
+
+    async def _do_nothing(self, *_):
+        return None
+
+    check = newest_of = forget_uploads = prune = restore_size = _do_nothing
+
+
 @contextlib.contextmanager
 def volumes_in_memory(data):
-    """Replaces `Steps._work`, which needs real files and restic, and lets agents find the directories."""
-    is_real_directory = os.path.isdir
+    """Replaces restic, the copying of a move, and what the steps do to real directories."""
+    is_real_directory, real_work = os.path.isdir, Steps._work
 
-    async def work(steps, step, path, grant):
-        await data.perform(steps, step, path)
+    async def work(steps, step, grant):
+        await real_work(steps, step, grant)
+        data.note_step(steps._record, step)
+
+    async def copy(steps, path, index, *, is_final):
+        await data.copy(steps._record, path)
 
     def is_directory(path):
         return path in data.directories or is_real_directory(path)
 
-    with patch.object(Steps, "_work", work), patch.object(os.path, "isdir", is_directory):
+    def unchanged(path, *_):
+        return path
+
+    names = ("flush", "mark_for_reading", "require_room", "clear", "unwrap")
+    directories = SimpleNamespace(look_at=data.look_at, **dict.fromkeys(names, unchanged))
+    with (
+        patch.multiple(Steps, _work=work, _copy=copy),
+        patch.multiple(backups, Restic=partial(MemoryRestic, data), directories=directories),
+        patch.object(os.path, "isdir", is_directory),
+    ):
         yield

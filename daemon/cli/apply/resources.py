@@ -167,6 +167,8 @@ class Named(Resource):
             found = replace(
                 found, **{key: each for key, each in self.spec.secrets.items() if key not in changed}
             )
+        if self.key.kind == "backup-target" and self.spec.verify_data is None:
+            self.spec = replace(self.spec, verify_data=found.verify_data)
         if self.key.kind == "policy":
             # a file has only the rules
             self.spec = replace(self.spec, description=found.description, job_acl=found.job_acl)

@@ -76,7 +76,8 @@ def _gather(session: Session, *, everything: bool) -> Facts:
     with suppress(Unavailable):
         facts.ca_expires_ns = session.call(HTTPS_ROOT).root_expires_ns
         facts.targets = session.call(TARGET_LIST).targets
-        facts.repositories = session.call(REPOSITORY_LIST, namespace="*").repositories
+        backups = session.call(REPOSITORY_LIST, namespace="*")
+        facts.repositories, facts.writer = backups.repositories, backups.writer
         facts.notifiers = {each.name: each.problem for each in session.call(NOTIFIER_LIST).notifiers}
         facts.routes = session.call(ROUTE_LIST, namespace="*").routes
         facts.alerts = [each for page in session.pages(ALERT_LIST, namespace="*") for each in page.alerts]

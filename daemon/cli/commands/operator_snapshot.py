@@ -11,11 +11,11 @@ from typing import Any
 
 import click
 
-from daemon.api.acl import POLICY_LIST
+from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session, StreamPort
-from daemon.cli.text import iso, pairs, size, table
+from daemon.cli.text import clean, iso, pairs, size, table
 from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_archive import read_backup
 from daemon.consensus.snapshot_file import FileWriter
@@ -83,8 +83,13 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
 @click.argument("file", type=_FILE)
 @option("-cluster-key", "key_path", required=True, type=_FILE, help="The key file of the servers.")
 @option("-snapshot", default="latest", metavar="ID", help="The snapshot to download. Default: the newest.")
+@option(
+    "-cluster", default="", metavar="ID", help="Whose state to download, if several clusters have written."
+)
 @click.pass_context
-def fetch(ctx: click.Context, repository: str, file: Path, key_path: Path, snapshot: str) -> None:
+def fetch(
+    ctx: click.Context, repository: str, file: Path, key_path: Path, snapshot: str, cluster: str
+) -> None:
     """Download the state that the servers have stored in the backup target at REPOSITORY. Needs restic, but no agent.
 
     restic reads the storage's credentials from the environment. For a region other than `global`, use -region.
@@ -97,6 +102,7 @@ def fetch(ctx: click.Context, repository: str, file: Path, key_path: Path, snaps
     from daemon.cli.framework import settings_of
     from daemon.consensus.snapshot_file import read_pieces
     from daemon.model.backup import RepositoryAccess, location_of, state_folder
+    from daemon.model.snapshots import of_one_cluster
     from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
     from daemon.rpc.cluster_key import derive
     from daemon.rpc.keys import read_keys
@@ -114,13 +120,18 @@ def fetch(ctx: click.Context, repository: str, file: Path, key_path: Path, snaps
         )
         with suppress(WrongPassword), tempfile.TemporaryFile(dir=file.parent) as data:
             listed = asyncio.run(restic.snapshots())
+            if snapshot == "latest":
+                snapshot = of_one_cluster(listed, cluster)[-1].id
             asyncio.run(restic.dump(snapshot, STATE_FILE, data))
             data.seek(0)
             with FileWriter(file) as writer:
                 for piece in read_pieces(data, location):
                     writer.add(piece)
                 writer.finish()
-            rows = table(("Snapshot", "Time"), [(id_, iso(time_ns)) for id_, time_ns in listed.items()])
+            rows = table(
+                ("Snapshot", "Time", "Cluster"),
+                [(each.id, iso(each.time_ns), each.cluster) for each in listed],
+            )
             said = (
                 f"Wrote the state of {iso(_checked(file).header.day_ns)}. Continue with `encamp operator snapshot "
                 f"restore {file}`."
@@ -162,34 +173,84 @@ def _facts(file: Path, contents: Contents) -> dict[str, Any]:
 @command("restore", example="encamp operator snapshot restore -yes backup.snap")
 @click.argument("file", type=_FILE)
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
+@option(
+    "-rehearsal",
+    is_flag=True,
+    help="Make a copy that writes no backups, notifies nobody, and starts no jobs.",
+)
+@option(
+    "-job", "jobs", multiple=True, metavar="JOB", help="A job that the rehearsal starts. Can be repeated."
+)
+@option(
+    "-revive-tokens",
+    is_flag=True,
+    help="Also bring back the ACL tokens that were deleted since the snapshot.",
+)
 @json_option
 @with_session
-def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
+def restore(
+    session: Session,
+    file: Path,
+    yes: bool,
+    rehearsal: bool,
+    jobs: tuple[str, ...],
+    revive_tokens: bool,
+    as_json: bool,
+) -> None:
     """Replace the whole state of the cluster with a snapshot.
 
     Everything that was submitted after the save is lost, and its tasks are stopped. Tasks that are in the snapshot
-    keep running. A file that is damaged, or from a newer version of encamp, changes nothing.
+    keep running. A file that is damaged, or from a newer version of encamp, changes nothing. Volumes and the
+    passwords of their backups stay, and deleted tokens stay deleted.
     """
+    if jobs and not rehearsal:
+        raise InvalidInput("-job needs -rehearsal; without that, all jobs of the snapshot start")
     header = _checked(file).header
+    if not _keeps_the_present(session):
+        if rehearsal:
+            raise InvalidInput("a rehearsal needs version 0.5 on all servers; nothing was changed")
+        session.console.warn(
+            "older servers forget the volumes, and revive the tokens, that have changed since"
+        )
     if not yes:
         question = f"Replace the state of this cluster with the snapshot {iso(header.day_ns)}?"
         if not sys.stdin.isatty():
             raise InvalidInput(f"{question} Confirm with -yes")
         if not click.confirm(question, default=False):
             raise click.Abort
-    with suppress(EncampError):
-        # only a cluster with ACLs has policies
-        session.call(POLICY_LIST)
-        session.console.warn(
-            "the restore brings back ACL tokens that were deleted since the snapshot; delete them again"
-        )
-    with session.stream(SNAPSHOT_RESTORE) as stream:
+    with session.stream(
+        SNAPSHOT_RESTORE, is_rehearsal=rehearsal, jobs=jobs, revives_tokens=revive_tokens
+    ) as stream:
         for piece in _pieces(file):
             stream.send(piece)
         stream.close_sending()
         answer = stream.recv()
     if answer is None:
         raise InvalidInput("the servers did not confirm the restore; check the state of the cluster")
-    index = decode(answer, SnapshotRestored).index
-    said = f"Restored the snapshot {iso(header.day_ns)} at index {index}"
-    session.show({"Index": index, "SavedIndex": header.index}, said, as_json=as_json)
+    result = decode(answer, SnapshotRestored)
+    said = f"Restored the snapshot {iso(header.day_ns)} at index {result.index}"
+    session.show({"Index": result.index, "SavedIndex": header.index}, said, as_json=as_json)
+    for note in _consequences(result, is_rehearsal=rehearsal):
+        session.console.note(clean(note))
+
+
+def _keeps_the_present(session: Session) -> bool:
+    """Older servers would ignore the options of a restore."""
+    try:
+        return session.call(REPOSITORY_LIST, per_page=1, namespace="default").writer is not None
+    except EncampError as error:
+        if error.details.get("too_old"):
+            return False
+        raise
+
+
+def _consequences(result: SnapshotRestored, *, is_rehearsal: bool) -> Iterator[str]:
+    if result.dropped_tokens:
+        yield f"These tokens stay deleted, unless you add -revive-tokens: {', '.join(result.dropped_tokens)}"
+    if result.revived_tokens:
+        yield f"These tokens are valid again: {', '.join(result.revived_tokens)}"
+    if is_rehearsal:
+        yield "This cluster is a rehearsal. `encamp job start JOB` starts a job."
+        return
+    for name in result.inherited_targets:
+        yield f"If the cluster that saved this state is gone for good, run `encamp backup-target take-over {name}`."

@@ -1,23 +1,21 @@
-"""`encamp volume move|backup|backups|restore|cancel|release|export|import`."""
+"""`encamp volume move|accept|cancel|release|export|import`."""
 
 from __future__ import annotations
 
 import sys
-import time
 
 import click
 
 from daemon.api import volume_data as api
-from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
 from daemon.api.volumes import VOLUME_GET
 from daemon.cli import complete
-from daemon.cli.following.volume_follow import follow
-from daemon.cli.framework import command, json_option, option
+from daemon.cli.following.volume_follow import await_node, follow
+from daemon.cli.framework import command, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, pairs, size
-from daemon.cli.views import volumes as view
+from daemon.cli.text import clean, size
 from daemon.cli.with_session import with_session
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.volume import READY
 
 _volume_argument = click.argument("volume", shell_complete=complete.volumes)
 _detach_option = option("-detach", is_flag=True, help="Do not wait for the result.")
@@ -38,67 +36,20 @@ def move(session: Session, volume: str, node: str, detach: bool) -> None:
     follow(session, volume, detach=detach)
 
 
-@command("backup", example="encamp volume backup pg")
+@command("accept", example="encamp volume accept photos\nencamp volume accept pg.found-4f1c09ab")
 @_volume_argument
-@_detach_option
 @with_session
-def backup(session: Session, volume: str, detach: bool) -> None:
-    """Back up a volume now, as its `backup` block says."""
-    session.call(api.VOLUME_BACKUP, id=volume)
-    follow(session, volume, detach=detach)
+def accept(session: Session, volume: str) -> None:
+    """Let jobs and backups use the directory that is now at a volume's path, although it is another one, or empty.
 
-
-@command(
-    "backups", example="encamp volume backups\nencamp volume backups pg\nencamp volume backups -password pg"
-)
-@click.argument("name", default="", shell_complete=complete.volumes)
-@option(
-    "-password", is_flag=True, help="Print the location and the password with which restic reads the backups."
-)
-@json_option
-@with_session
-def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
-    """List the snapshots of the volumes with this name, also of deleted ones. Without NAME, list all repositories."""
-    if password:
-        if not name:
-            raise InvalidInput("-password needs the name of a volume")
-        found = session.call(BACKUP_PASSWORD, name=name).repositories
-        items = (
-            item for each in found for item in (("Repository", each.location), ("Password", each.password))
-        )
-        session.show(
-            [{"Repository": each.location, "Password": each.password} for each in found],
-            pairs(items),
-            as_json=as_json,
-        )
-        return
-    pages = session.pages(REPOSITORY_LIST, prefix=name)
-    rows = [each for page in pages for each in page.repositories if name in ("", each.volume_name)]
-    session.show(rows, (view.snapshots if name else view.repositories)(rows, time.time_ns()), as_json=as_json)
-
-
-@command(
-    "restore", example="encamp volume restore pg\nencamp volume restore -snapshot 4f1c09ab -node m2 -force pg"
-)
-@_volume_argument
-@option("-snapshot", default="", metavar="ID", help="The snapshot to restore. Default: the newest.")
-@option("-node", default="", metavar="NODE", help="Restore on this node.", shell_complete=complete.nodes)
-@option(
-    "-force", is_flag=True, help="Restore although the volume's node is unreachable. Power that off first."
-)
-@_detach_option
-@with_session
-def restore(session: Session, volume: str, snapshot: str, node: str, force: bool, detach: bool) -> None:
-    """Restore a backup into a new directory, and restart the volume's jobs with it.
-
-    The replaced data stays until you delete it.
+    For a copy that was found after a restore of the state: make it the volume. The replaced data stays.
     """
-    session.call(api.VOLUME_RESTORE, id=volume, snapshot=snapshot, node_id=node, force=force)
-    if force:
-        session.console.warn(
-            "if the volume's old machine still has power, switch it off: its job may go on writing there"
-        )
-    follow(session, volume, detach=detach)
+    before = session.call(VOLUME_GET, id=volume).volume
+    session.call(api.VOLUME_ACCEPT, id=before.id)
+    after = await_node(session, before.copy_of or before.id, session.namespace)
+    if after.state != READY:
+        raise Conflict(f'volume "{after.name}" is still {after.state}: {clean(after.state_description)}')
+    session.console.line(f'Volume "{after.name}" now uses the data at {clean(after.place)}.')
 
 
 @command("cancel", example="encamp volume cancel pg")

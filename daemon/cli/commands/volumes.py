@@ -5,26 +5,37 @@ from __future__ import annotations
 import time
 import uuid
 from contextlib import suppress
+from typing import TYPE_CHECKING, BinaryIO
 
 import click
 from msgspec.structs import replace
 
+from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
+from daemon.api.volume_data import VOLUME_RESTORE
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
 from daemon.cli import complete
 from daemon.cli.commands import csi
+from daemon.cli.following.volume_follow import await_node, follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, short
 from daemon.cli.views import csi as csi_view
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, PermissionDenied
-from daemon.model.volume import READY, DynamicVolume
+from daemon.model.directories import is_stable
+from daemon.model.errors import (
+    Conflict,
+    EncampError,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+)
+from daemon.model.volume import READY, UNFILLED, DynamicVolume
 
-#: a plugin has a minute, and may have to wait for others.
-_WAIT_S = 180.0
+if TYPE_CHECKING:
+    from daemon.jobspec.csi_volume_file import CSIVolumeFile
+
 #: there is no such CSI volume, the caller may not read it, or the servers are too old to have any.
 _NO_CSI = (NotFound, PermissionDenied, InvalidInput)
 
@@ -42,14 +53,53 @@ _id_option = option(
 )
 @click.argument("file")
 @_id_option
+@option(
+    "-snapshot", default="", metavar="ID", help="Fill it from this snapshot of an earlier volume of its name."
+)
+@option(
+    "-archive", type=click.File("rb"), default=None, metavar="FILE", help="Fill it from this tar archive."
+)
 @_detach_option
 @with_session
-def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
+def create(
+    session: Session, file: str, volume_id: str, snapshot: str, archive: BinaryIO | None, detach: bool
+) -> None:
     """Create a host volume on a node, or a CSI volume in its storage, and wait until jobs can use it.
 
     A file with the `id` of an existing volume changes it. `encamp help volumes` and `encamp help csi` explain the file.
     """
-    _put(session, file, volume_id, detach=detach, register=False)
+    if not snapshot and archive is None:
+        _put(session, file, volume_id, detach=detach, register=False)
+        return
+    if volume_id or detach or (snapshot and archive is not None):
+        raise InvalidInput(
+            "-snapshot and -archive cannot be combined with each other, with -id or with -detach"
+        )
+    new_id = str(uuid.uuid4())
+    wanted = _read(session, file, new_id, register=False)
+    if not isinstance(wanted, DynamicVolume) or wanted.id != new_id:
+        raise InvalidInput("-snapshot and -archive only fill a new host volume")
+    namespace = wanted.namespace or session.namespace
+    put_host_volume(session, replace(wanted, is_unfilled=True), namespace, is_new=True)
+    _warn_of_same_name(session, wanted, namespace)
+    try:
+        _fill(session, new_id, namespace, snapshot, archive)
+    except EncampError:
+        session.console.warn(
+            f'volume "{wanted.name}" stays unfilled until `encamp volume restore`, `import` or `accept`'
+        )
+        raise
+    session.console.line(f'Volume "{wanted.name}" with ID {new_id} is ready.')
+
+
+def _fill(session: Session, volume_id: str, namespace: str, snapshot: str, archive: BinaryIO | None) -> None:
+    from daemon.cli import volume_archives
+
+    if archive is not None:
+        volume_archives.upload(session, volume_id, volume_archives.decompressed(archive), namespace=namespace)
+        return
+    session.call(VOLUME_RESTORE, id=volume_id, snapshot=snapshot, namespace=namespace)
+    follow(session, volume_id[:8], detach=False, namespace=namespace)
 
 
 @command("register", example="encamp volume register photos.volume.hcl")
@@ -62,18 +112,23 @@ def register(session: Session, file: str, volume_id: str, detach: bool) -> None:
     _put(session, file, volume_id, detach=detach, register=True)
 
 
-def _put(session: Session, file: str, volume_id: str, *, detach: bool, register: bool) -> None:
+def _read(session: Session, file: str, new_id: str, *, register: bool) -> DynamicVolume | CSIVolumeFile:
     from daemon.cli.job_file import read_file
     from daemon.jobspec.diagnostics import render
     from daemon.jobspec.volume_file import read_volume
 
     name, data = read_file(file)
-    new_id = str(uuid.uuid4())
     wanted, found = read_volume(data, name, new_id=new_id, register=register)
     if wanted is None:
         raise InvalidInput(f"{name} is not a valid volume specification:\n\n{render(found)}")
     for each in found:
         session.console.warn(each.summary)
+    return wanted
+
+
+def _put(session: Session, file: str, volume_id: str, *, detach: bool, register: bool) -> None:
+    new_id = str(uuid.uuid4())
+    wanted = _read(session, file, new_id, register=register)
     if not isinstance(wanted, DynamicVolume):
         if volume_id:
             raise InvalidInput("-id is only for host volumes; a CSI volume has the id in its file")
@@ -97,12 +152,24 @@ def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> 
             )
 
 
+def _warn_of_backups(session: Session, new: DynamicVolume, namespace: str) -> None:
+    with suppress(EncampError):  # older servers have none, and the token may not see them
+        pages = session.pages(REPOSITORY_LIST, namespace=namespace, prefix=new.name)
+        if any(row.volume_name == new.name and row.snapshots for page in pages for row in page.repositories):
+            session.console.warn(
+                f'the new volume "{new.name}" is empty, but an earlier one has backups; `encamp volume backups '
+                f"{new.name}` lists them for `encamp volume restore -snapshot`"
+            )
+
+
 def put_host_volume(
     session: Session, wanted: DynamicVolume, namespace: str, *, is_new: bool, detach: bool = False
 ) -> None:
     """Create or change a host volume, and wait until it is ready. Raises: Conflict."""
     before = None if is_new else session.call(VOLUME_GET, id=wanted.id, namespace=namespace).volume
     session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
+    if is_new and wanted.plugin_id and not wanted.is_unfilled:
+        _warn_of_backups(session, wanted, namespace)
     if before is not None and before.backup and not wanted.backup:
         session.console.warn(
             f'volume "{wanted.name}" is no longer backed up, because its file has no backup block'
@@ -114,10 +181,14 @@ def put_host_volume(
     if detach:
         session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
         return
-    volume = _outcome(session, wanted.id, namespace)
-    if volume.state == READY:
+    volume = await_node(session, wanted.id, namespace, UNFILLED)
+    if volume.state in (READY, UNFILLED):
+        if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
+            session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
         place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
-        session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is ready on {place}.'])
+        session.console.progress(
+            [f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.']
+        )
         if volume.backup and (
             why := session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
         ):
@@ -128,27 +199,6 @@ def put_host_volume(
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
     state = "was not created" if is_new else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
-
-
-def _outcome(session: Session, volume_id: str, namespace: str) -> DynamicVolume:
-    """The volume when it is ready or has failed. Raises: NotFound when it is gone; DeadlineExceeded."""
-    until_s, index = time.monotonic() + _WAIT_S, 0
-    with session.console.patience("the volume's node"):
-        while time.monotonic() < until_s:
-            found = session.call(
-                VOLUME_GET,
-                id=volume_id,
-                namespace=namespace,
-                allow_stale=False,
-                min_query_index=index,
-                max_query_time_ns=5 * NS_PER_S,
-            )
-            if found.volume.state == READY or found.volume.state_description:
-                return found.volume
-            index = found.index
-    raise DeadlineExceeded(
-        f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
-    )
 
 
 @command("list", example="encamp volume list\nencamp volume list -node 4d2f")
@@ -248,7 +298,7 @@ def delete(session: Session, volume: str, force: bool, kind: str | None, detach:
         session.console.line(f'Volume "{found.name}" is being deleted.')
         return
     with suppress(NotFound):
-        why = clean(_outcome(session, found.id, session.namespace).state_description)
+        why = clean(await_node(session, found.id, session.namespace).state_description)
         raise Conflict(
             f'volume "{found.name}" is not deleted yet: {why}; its node will retry, or -force deregisters it'
         )

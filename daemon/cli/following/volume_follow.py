@@ -7,11 +7,15 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
+from msgspec.structs import asdict, replace
+
+from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
+from daemon.model.backup import SNAPSHOTS_LISTED
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
     Conflict,
@@ -23,10 +27,12 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.node import Node
-from daemon.model.volume import BACKUP, MOVE, DynamicVolume, Step
+from daemon.model.volume import BACKUP, MOVE, READY, DynamicVolume, Step, VolumeOperation
 
 #: how long the servers may be unreachable, as during an election.
 _OUTAGE_S = 60.0
+#: a plugin has a minute, and may have to wait for others.
+_WAIT_S = 180.0
 
 
 class Meter:
@@ -95,13 +101,35 @@ class DrainMoves:
         if volume.step or has_ended:
             return STEPS[volume.step] if volume.step else "stays on the node"
         if last and last.kind == MOVE and last.error and last.modify_time_ns >= began_ns:
-            return f"the move failed, and is retried in five minutes: {last.error}"
+            return f"the move failed, and is retried within five minutes: {last.error}"
         return ""
 
 
-def follow(session: Session, name: str, *, detach: bool) -> None:
+def await_node(session: Session, volume_id: str, namespace: str, wanted: str = READY) -> DynamicVolume:
+    """The volume when it has the wanted state, or has failed. Raises: NotFound when it is gone; DeadlineExceeded."""
+    until_s, index = time.monotonic() + _WAIT_S, 0
+    with session.console.patience("the volume's node"):
+        while time.monotonic() < until_s:
+            found = session.call(
+                VOLUME_GET,
+                id=volume_id,
+                namespace=namespace,
+                allow_stale=False,
+                min_query_index=index,
+                max_query_time_ns=5 * NS_PER_S,
+            )
+            if found.volume.state in (READY, wanted) or found.volume.state_description:
+                return found.volume
+            index = found.index
+    raise DeadlineExceeded(
+        f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
+    )
+
+
+def follow(session: Session, name: str, *, detach: bool, namespace: str = "") -> None:
     """Follow the operation that has just begun. Raises: Conflict, if it fails."""
-    found, shown = _changed(session, name, 0), None
+    namespace = namespace or session.namespace
+    found, shown = _changed(session, namespace, name, 0), None
     volume, first = found.volume, found.volume.operation
     assert first is not None
     what = f'{first.kind} of volume "{volume.name}"'
@@ -110,7 +138,8 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
         return
     known = found
     if found.companions:
-        session.console.progress([f"These volumes move with it: {', '.join(found.companions)}"])
+        verb = {MOVE: "move", BACKUP: "are backed up"}.get(first.kind, "are restored")
+        session.console.progress([f"These volumes {verb} with it: {', '.join(found.companions)}"])
     with Meter() as meter:
         try:
             while (
@@ -122,32 +151,53 @@ def follow(session: Session, name: str, *, detach: bool) -> None:
                     meter.clear()
                     session.console.progress([f"==> {STEPS[shown := step].capitalize()}"])
                 meter.show(amount(found))
-                found = _changed(session, volume.id, found.index)
+                found = _changed(session, namespace, volume.id, found.index)
         except KeyboardInterrupt:
             session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` stops it.")
             raise
+    if operation is not None and operation.id != first.id and operation.previous is not None:
+        operation = replace(first, **asdict(operation.previous))
     if operation is None or operation.id != first.id:
         raise Conflict(
-            f"the result of the {what} is unknown, because another operation has followed it; see `encamp volume "
+            f"the result of the {what} is unknown, because other operations have followed it; see `encamp volume "
             f"status {name}`"
         )
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
+    _report_success(session, known, found, operation)
+
+
+def _report_success(
+    session: Session, known: VolumeResponse, found: VolumeResponse, operation: VolumeOperation
+) -> None:
+    """`known`: the volume when the operation began."""
     if lost(found.repository) != lost(known.repository):
         session.console.warn(lost(found.repository))
+    if operation.warning:
+        session.console.warn(clean(operation.warning))
     node = short(found.volume.node_id)
     with suppress(EncampError):  # the token may lack the right to read nodes
         node += f" ({clean(session.call(NODE_GET, id=found.volume.node_id).node.name)})"
-    session.console.lines(_result(found, node))
-    if known.companions:
-        session.console.line(
-            "The other volumes leave superseded copies too; `encamp volume list` shows them."
-        )
+    session.console.lines(_result(found, operation, node))
+    if operation.kind != BACKUP:
+        if known.companions:
+            session.console.line(
+                "The other volumes leave superseded copies too; `encamp volume list` shows them."
+            )
+        return
+    if known.repository and found.repository and not lost(found.repository):
+        removed = [each for each in known.repository.snapshots if each not in found.repository.snapshots]
+        if removed and len(found.repository.snapshots) < SNAPSHOTS_LISTED:
+            session.console.line(f"Removed the old snapshots {', '.join(removed)}.")
+    names = {found.volume.name, *known.companions}
+    for page in session.pages(REPOSITORY_LIST, namespace=found.volume.namespace):
+        for row in page.repositories:
+            if row.shrunk and row.volume_name in names:
+                session.console.warn(f'volume "{row.volume_name}": {row.shrinkage}')
 
 
-def _result(found: VolumeResponse, node: str) -> list[str]:
-    volume, operation = found.volume, found.volume.operation
-    assert operation is not None
+def _result(found: VolumeResponse, operation: VolumeOperation, node: str) -> list[str]:
+    volume = found.volume
     snapshots = found.repository.snapshots if found.repository else {}
     snapshot = operation.snapshot[:8] or max(snapshots, key=snapshots.__getitem__, default="latest")
     if operation.kind == BACKUP:
@@ -161,12 +211,17 @@ def _result(found: VolumeResponse, node: str) -> list[str]:
     ]
 
 
-def _changed(session: Session, name: str, index: int) -> VolumeResponse:
+def _changed(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
     until_s = time.monotonic() + _OUTAGE_S
     while True:
         try:
             return session.call(
-                VOLUME_GET, id=name, allow_stale=False, min_query_index=index, max_query_time_ns=NS_PER_S // 2
+                VOLUME_GET,
+                id=name,
+                namespace=namespace,
+                allow_stale=False,
+                min_query_index=index,
+                max_query_time_ns=NS_PER_S // 2,
             )
         except (Unavailable, NotLeader, DeadlineExceeded):
             if time.monotonic() > until_s:

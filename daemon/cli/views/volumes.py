@@ -10,7 +10,9 @@ from daemon.cli.text import Cell, Report, age, iso, pairs, section, short, size,
 from daemon.cli.views.jobs import alloc_table
 from daemon.model.backup import BackupRepository
 from daemon.model.base import to_plain
-from daemon.model.volume import BACKUP, DynamicVolume, Step
+from daemon.model.directories import is_stable
+from daemon.model.snapshots import BackupWriter, Snapshot, by_writer
+from daemon.model.volume import BACKUP, UNFILLED, DynamicVolume, Step
 
 _HEADER = ("ID", "Name", "Namespace", "Plugin ID", "Node ID", "Node Pool", "State")
 STEPS = {
@@ -18,10 +20,13 @@ STEPS = {
     Step.SYNC: "copying the last changes",
     Step.RESTORE: "restoring the snapshot into a new directory",
     Step.WAIT: "waiting until no batch job uses the volume, and any other replicas are available",
-    Step.STOP: "stopping the allocations that use the volume",
+    Step.STOP: "stopping the tasks that use the volume",
     Step.CHECK: "preparing the backup",
     Step.BACKUP: "storing a snapshot",
     Step.OFFLINE_BACKUP: "storing a snapshot",
+    Step.UPLOAD: "uploading the files while the tasks run",
+    Step.PAUSED_BACKUP: "pausing the tasks, and storing a snapshot",
+    Step.LIST: "listing the snapshots",
     Step.PRUNE: "checking the repository, and removing old snapshots",
 }
 
@@ -73,6 +78,14 @@ def amount(found: VolumeResponse) -> str:
 def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
     volume, row = found.volume, found.repository
     yield "Data Of", ", ".join(found.bound_jobs)
+    yield "Warning", weak_identity(volume)
+    if volume.state == UNFILLED:
+        yield "Next Step", "fill it with `encamp volume import` or `restore`, or use it empty with `accept`"
+    if volume.is_found:
+        yield (
+            "Next Step",
+            f"it may have newer data than {volume.copy_of}; use `encamp volume export`, `accept` or `delete`",
+        )
     yield "Replaced By", volume.superseded_by
     yield "Earlier Data", ", ".join(found.superseded)
     if (policy := volume.backup) is not None:
@@ -83,6 +96,8 @@ def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
         )
         yield "Last Backup", _newest(row, now_ns)
         yield "Backup Error", found.backup_problem or (row.error if row else "")
+        yield "Backup Warning", (row.shrinkage or row.warning) if row else ""
+        yield "Backed Up With", ", ".join(found.backed_up_with)
         yield "Lost Backups", lost(row)
     if (operation := volume.operation) is None:
         return
@@ -92,6 +107,21 @@ def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
     elif operation.kind != BACKUP:
         result = f"failed: {operation.error}" if operation.error else "complete"
         yield f"Last {operation.kind.title()}", f"{age(operation.modify_time_ns, now_ns)}, {result}"
+
+
+def weak_identity(volume: DynamicVolume) -> str:
+    """A warning, or ""."""
+    if not volume.identity or is_stable(volume.identity):
+        return ""
+    return f"its file system ({volume.identity}) has no stable identity, so another of that type would go unnoticed"
+
+
+def _verdict(row: BackupRepository) -> str:
+    if row.error:
+        return "failed"
+    if row.shrunk or row.warning:
+        return "warning"
+    return "ok" if row.snapshots else "pending"
 
 
 def _newest(row: BackupRepository | None, now_ns: int) -> str:
@@ -107,7 +137,10 @@ def _failures(rows: Sequence[BackupRepository]) -> Report:
     return section(
         "Problems",
         pairs(
-            (row.volume_name or row.folder, text) for row in rows for text in (row.error, lost(row)) if text
+            (row.volume_name or row.folder, text)
+            for row in rows
+            for text in (row.error, row.shrinkage, row.warning, lost(row))
+            if text
         ),
     )
 
@@ -122,7 +155,7 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
             each.target,
             str(len(each.snapshots)),
             _newest(each, now_ns),
-            status("failed" if each.error else "ok" if each.snapshots else "pending"),
+            status(_verdict(each)),
         )
         for each in rows
     )
@@ -130,18 +163,37 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
     return table(header, cells) + _failures(rows) if rows else ["No backups"]
 
 
-def snapshots(rows: Sequence[BackupRepository], now_ns: int) -> Report:
+def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter | None, now_ns: int) -> Report:
     """The table of `volume backups NAME`."""
-    found = sorted(
-        (time_ns, id_, row.target, short(row.volume_id))
+    found = [
+        (each, cluster, row)
         for row in rows
-        for id_, time_ns in row.snapshots.items()
-    )
-    cells = [(id_, iso(time_ns), age(time_ns, now_ns), *rest) for time_ns, id_, *rest in found]
-    return [
-        *(table(("Snapshot", "Time", "Age", "Target", "Volume ID"), cells) if cells else ["No backups"]),
-        *_failures(rows),
+        for cluster, own in by_writer(row.listed, writer).items()
+        for each in own
     ]
+    cells = [
+        (
+            each.id,
+            iso(each.time_ns),
+            age(each.time_ns, now_ns),
+            row.target,
+            short(row.volume_id),
+            "-" if each.size_bytes is None else size(each.size_bytes),
+            "-" if each.files is None else str(each.files),
+            f"{cluster} (this one)" if writer and cluster == writer.id else cluster,
+            _method(each),
+        )
+        for each, cluster, row in sorted(found, key=lambda item: item[0].time_ns)
+    ]
+    header = ("Snapshot", "Time", "Age", "Target", "Volume ID", "Size", "Files", "Cluster", "Method")
+    return [*(table(header, cells) if cells else ["No backups"]), *_failures(rows)]
+
+
+def _method(snapshot: Snapshot) -> str:
+    if not snapshot.backup_id:
+        return "-"
+    method = "offline" if snapshot.was_paused else "online"
+    return f"{method}, with before" if snapshot.ran_before else method
 
 
 def plain(volume: DynamicVolume) -> dict[str, Any]:

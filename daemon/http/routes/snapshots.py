@@ -75,8 +75,10 @@ def _chunks(file: IO[bytes]) -> Iterator[bytes]:
 
 @route(SNAPSHOT_RESTORE, is_raw=True)
 async def restore(exchange: Exchange) -> Response:
-    """Replace the whole state with the backup in the body. A damaged one changes nothing."""
-    async with exchange.stream(SNAPSHOT_RESTORE) as stream:
+    """Replace the whole state with the backup in the body. A damaged one changes nothing. Deleted tokens return only
+    with `revive_tokens`; `rehearsal` makes a copy that has no effect outside."""
+    wishes = {"revives_tokens": exchange.flag("revive_tokens"), "is_rehearsal": exchange.flag("rehearsal")}
+    async with exchange.stream(SNAPSHOT_RESTORE, **wishes) as stream:
         # the servers refuse a caller without the right at once, which ends the upload
         upload, answer = (
             asyncio.ensure_future(_upload(exchange, stream)),

@@ -14,6 +14,7 @@ from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route
+from daemon.model.base import wire_name
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.volume import READY, DynamicVolume
 from daemon.nomad_json.allocs import alloc_stub
@@ -22,6 +23,7 @@ from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.volumes import wanted_volume
 from daemon.nomad_json.write import to_nomad
 
+_RESTORE_FIELDS = ("snapshot", "node_id", "force", "with_companions", "cluster", "skip_space_check")
 _MISSING = "volume not found"
 #: how long an answer waits for the volume's node. After that the volume is still pending or deleting.
 NODE_S = 30.0
@@ -115,15 +117,17 @@ async def delete(exchange: Exchange) -> dict[str, Any]:
 
 @route(api.VOLUME_RESTORE)
 async def restore(exchange: Exchange) -> dict[str, Any]:
-    """Begin a restore, with `Snapshot`, `NodeID` and `Force`. The volume's `Operation` shows the result."""
+    """Begin a restore, with `Snapshot`, `NodeID`, `Force`, `WithCompanions`, `Cluster` and `SkipSpaceCheck`. The
+    volume's `Operation` shows the result."""
     body = {} if exchange.body is None else exchange.require_body()
+    names = [wire_name(each) for each in _RESTORE_FIELDS]
     # with a misspelt field, the wrong snapshot would replace the data
-    if unknown := [key for key in body if key.lower() not in ("snapshot", "nodeid", "force")]:
-        raise HttpError(400, f"a restore has no field {unknown[0]!r}; it has Snapshot, NodeID and Force")
+    if unknown := [key for key in body if key.lower() not in map(str.lower, names)]:
+        raise HttpError(400, f"a restore has no field {unknown[0]!r}; it has {', '.join(names)}")
     wanted = from_nomad(
         {key: member(body, key) for key in body} | {"ID": exchange.path["id"]}, api.VolumeRestoreRequest, []
     )
-    given = {key: getattr(wanted, key) for key in ("id", "snapshot", "node_id", "force")}
+    given = {key: getattr(wanted, key) for key in ("id", *_RESTORE_FIELDS)}
     return {"Index": (await exchange.ask(api.VOLUME_RESTORE, **given)).index}
 
 

@@ -66,6 +66,10 @@ class DiskProbe:
                     f"have moved the data, delete {self._memory} and restart the agent"
                 )
 
+    def forget(self, path: str) -> None:
+        """An operator has accepted the directory that is at this path now."""
+        self._seen = {key: each for key, each in self._seen.items() if key != path}
+
     def check_parent_mounted(self, directory: Path) -> None:
         """Keep a new volume off a bare mount point, by the other volumes in its directory. Raises: OSError."""
         seen = self._load() if self._stored is None else self._seen.copy()

@@ -174,7 +174,9 @@ def _bind(mount: Mount, parent: Folder, name: str) -> None:
     try:
         with parent.make(name, 0o755) as target:
             if mounts.mount_of(target) != mounts.mount_of(parent):
-                return
+                if os.path.samestat(os.fstat(target.fd), os.stat(mount.host_path)):
+                    return
+                mounts.unmount(target)  # a restore has given the volume another directory
     except NotADirectoryError:
         raise DriverError(
             f"the destination {mount.task_path!r} of a volume_mount is a symbolic link or a file"

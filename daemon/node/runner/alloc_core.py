@@ -18,6 +18,7 @@ import msgspec
 
 from daemon.model.errors import InvariantBroken
 from daemon.model.tasks import EventType, TaskEvent
+from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
@@ -54,6 +55,12 @@ class AllocCore:
         self._checked = i.Checked(statuses={}, good_since_ns=0)
         #: no task may start. It is not in the record, so that it ends with the agent.
         self.is_suspended = False
+        #: the same for volume operations: the keys of their pauses.
+        self.pauses: set[str] = set()
+
+    @property
+    def may_start_tasks(self) -> bool:
+        return not self.is_suspended and not self.pauses
 
     @property
     def ending(self) -> bool:
@@ -144,6 +151,10 @@ class AllocCore:
                 return [] if self.ending else self._restart(input, now_ns)
             case i.Suspend() | i.Unsuspend():
                 return self._suspend(input, now_ns)
+            case i.Pause():
+                return self._pause(input, now_ns)
+            case i.Unpause():
+                return self._unpause(input, now_ns)
             case i.Checked():
                 self._checked = input
                 if input.statuses != self.record.checks:
@@ -168,12 +179,7 @@ class AllocCore:
                     self._set(healthy=True, healthy_at_ns=now_ns)
                 return []
             case i.HealthDeadline():
-                if self._judging and self.record.healthy is None:
-                    self._unhealthy(
-                        now_ns,
-                        "Not healthy within healthy_deadline: "
-                        + why_not(self.tasks.values(), self._checked.why_not),
-                    )
+                self._miss_deadline(now_ns)
                 return []
             case i.TornDown():
                 if phase == AllocPhase.CLEANING:
@@ -200,6 +206,21 @@ class AllocCore:
         if input.is_batch and self.record.started:
             return self._cut_off(self._of(Role.MAIN), input, now_ns)
         return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
+
+    def _pause(self, input: i.Pause, now_ns: int) -> list[Effect]:
+        self.pauses.add(input.key)
+        if self.record.phase != AllocPhase.RUNNING:
+            return []
+        restart = i.RestartTasks(reason=PAUSE_REASON, with_sidecars=True, all_tasks=input.starts_over)
+        return self._restart(restart, now_ns) if concerned(self.tasks.values(), restart) else []
+
+    def _unpause(self, input: i.Unpause, now_ns: int) -> list[Effect]:
+        """The pause must not fail a deployment, so the time to become healthy begins again."""
+        self.pauses.discard(input.key)
+        if self.pauses or self.record.phase != AllocPhase.RUNNING or self.record.healthy is not None:
+            return []
+        self._set(health_deadline_ns=0)
+        return self._arm(now_ns)
 
     def _cut_off(self, tasks: list[TaskCore], input: i.Suspend, now_ns: int) -> list[Effect]:
         """End the allocation, unless these tasks have done their work."""
@@ -332,7 +353,7 @@ class AllocCore:
             self._look_for_an_end(now_ns)
         if self.record.phase == AllocPhase.RUNNING and self.record.restart is not None:
             effects += self._take_down(self.record.restart, now_ns)
-        if self.record.phase == AllocPhase.RUNNING and self.record.restart is None and not self.is_suspended:
+        if self.record.phase == AllocPhase.RUNNING and self.record.restart is None and self.may_start_tasks:
             effects += self._admit(now_ns)
         if self.record.phase in (AllocPhase.KILLING, AllocPhase.DELAYING):
             effects += self._kill_next(now_ns)
@@ -445,6 +466,11 @@ class AllocCore:
     def _healthy_since_ns(self) -> int | None:
         rules = self.spec.health
         return healthy_since_ns(self.tasks.values(), rules, self._checked.good_since_ns) if rules else None
+
+    def _miss_deadline(self, now_ns: int) -> None:
+        if self._judging and self.record.healthy is None and not self.pauses:
+            why = why_not(self.tasks.values(), self._checked.why_not)
+            self._unhealthy(now_ns, f"Not healthy within healthy_deadline: {why}")
 
     def _unhealthy(self, now_ns: int, reason: str) -> None:
         self._set(healthy=False, healthy_at_ns=now_ns)

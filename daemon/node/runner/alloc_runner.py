@@ -20,6 +20,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.tasks import EventType
+from daemon.model.volume import ends_before_move
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
 from daemon.node.drivers.remote import RemoteDriver
@@ -123,9 +124,14 @@ class AllocRunner:
     @property
     def is_at_rest(self) -> bool:
         """True when none of its tasks runs, and none will start."""
-        core = self.core
-        is_idle = all(task.record.phase in (Phase.WAITING, Phase.DEAD) for task in core.tasks.values())
-        return self.done.is_set() or (core.is_suspended and is_idle and not core.ending)
+        return self.done.is_set() or (self.core.is_suspended and self._is_idle)
+
+    @property
+    def _is_idle(self) -> bool:
+        tasks = self.core.tasks.values()
+        return not self.core.ending and all(
+            task.record.phase in (Phase.WAITING, Phase.DEAD) for task in tasks
+        )
 
     @property
     def is_unstored(self) -> bool:
@@ -161,6 +167,17 @@ class AllocRunner:
         if not self.done.is_set():
             self.post(i.Unsuspend())
 
+    def can_pause(self, *, is_move: bool) -> bool:
+        """Otherwise a volume operation waits for its end. Batch work would start over."""
+        return not self.placed.is_batch and not (is_move and ends_before_move(self.placed.group))
+
+    def pause(self, key: str, *, starts_over: bool) -> None:
+        """Stop its tasks for a volume operation."""
+        self.post(i.Pause(key=key, starts_over=starts_over))
+
+    def is_paused_by(self, key: str) -> bool:
+        return key in self.core.pauses and self._is_idle
+
     def _timer(self, task: str, timer: Timer) -> None:
         if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
             self._scope.spawn(self._services.drain_requests(self.placed), "request draining")
@@ -186,7 +203,9 @@ class AllocRunner:
         asked = (
             each
             for each in self._inputs
-            if isinstance(each, Placed | i.Stop | i.RestartTasks | i.Suspend | i.Unsuspend)
+            if isinstance(
+                each, Placed | i.Stop | i.RestartTasks | i.Suspend | i.Unsuspend | i.Pause | i.Unpause
+            )
         )
         self._inputs = deque((self.placed, *asked))
         self._restored = True

@@ -225,6 +225,19 @@ class Unsuspend(Input, frozen=True, kw_only=True):
     """Tasks may start again."""
 
 
+class Pause(Input, frozen=True, kw_only=True):
+    """A volume operation stops the tasks. `starts_over`: those that have completed will run again, too."""
+
+    key: str
+    starts_over: bool = False
+
+
+class Unpause(Input, frozen=True, kw_only=True):
+    """The pause with this key is over."""
+
+    key: str
+
+
 class Checked(Input, frozen=True, kw_only=True):
     """The status of the services' checks has changed."""
 
@@ -278,6 +291,8 @@ AllocInput = (
     | RestartTasks
     | Suspend
     | Unsuspend
+    | Pause
+    | Unpause
     | Checked
     | CheckFailed
     | GroupDelayOver

@@ -157,8 +157,7 @@ def restarting(now_ns: int, delay_ns: int, reason: str, other_restarts: int = 0)
 
 def restart_reason(state: TaskState) -> str:
     """Why a task is restarted that has not failed: a user, or a change of its templates or identities."""
-    signaled = (event.message for event in reversed(state.events) if event.type == EventType.RESTART_SIGNALED)
-    return next(signaled, "") or "A restart was requested"
+    return state.restart_reason or "A restart was requested"
 
 
 def not_restarting(now_ns: int, reason: str, *, fails: bool) -> TaskEvent:

@@ -3,8 +3,11 @@
 Theory: each volume has a task, which compares the record with the last outcome. It carries out a new revision, repeats
 one that failed, and reports until the record agrees. An agent begins without outcomes, so each volume is made again
 before a task gets it: after a reboot its plugin may have to mount it. That needs no server, because the local state has
-the records. A volume whose record has vanished is forgotten, and its data stays. Volumes are known by their
-`storage_id`, because the switch of a move or restore gives a directory another id and name.
+the records. A volume whose record has vanished is reported and forgotten, and its data stays. Volumes are known by
+their `storage_id`, because the switch of a move or restore gives a directory another id and name.
+
+Once this node has said that the users of a move or restore have stopped, the switch may happen at any time. So the
+volume stays offline, also after a reboot, until a newer record says how the operation has ended.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ import asyncio
 import logging
 import os
 import sqlite3
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -23,15 +26,29 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.api.volume_data import NODE_ADD_VOLUME, AnonymousVolumeRequest
+from daemon.api.volume_data import (
+    NODE_ADD_VOLUME,
+    NODE_REPORT_UNLISTED,
+    AnonymousVolumeRequest,
+    UnlistedVolumeRequest,
+)
 from daemon.api.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
 from daemon.model.alloc import Allocation
-from daemon.model.errors import Conflict, EncampError, PermissionDenied, Unavailable
+from daemon.model.directories import examined, is_stable
+from daemon.model.errors import (
+    UNKNOWN_METHOD,
+    Conflict,
+    EncampError,
+    InvalidInput,
+    PermissionDenied,
+    Unavailable,
+)
 from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.volume import (
     DELETING,
     READY,
+    RESTORE,
     DynamicVolume,
     Step,
     VolumeOutcome,
@@ -41,6 +58,7 @@ from daemon.model.volume import (
     source_of,
 )
 from daemon.node.store import NodeStore
+from daemon.node.volumes.pause import Pause
 from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
@@ -62,7 +80,15 @@ class _Volume:
     #: where this node has made it, which the record may not say yet.
     path: str = ""
     is_listed: bool = True
+    #: the index of the servers' state that has last listed it.
+    listed_index: int = 0
+    #: what the plugin has said, and that together with the last look at the directory.
+    made: VolumeOutcome | None = None
     outcome: VolumeOutcome | None = None
+    was_imported: bool = False
+    pause: Pause | None = None
+    #: the id of the move or restore that the pause belongs to.
+    offline_for: str = ""
     changed: Signal = field(default_factory=Signal)
     tried: asyncio.Event = field(default_factory=asyncio.Event)
     #: held during an import.
@@ -102,7 +128,11 @@ class VolumeManager:
     async def start(self) -> None:
         """Find the plugins, and begin to make the volumes of the local state again."""
         self._attributes = await self._plugins.find()
-        self.heard(await self._store.load_volumes())
+        self.heard(await self._store.load_volumes(), 0)
+        for volume in self._volumes.values():
+            if volume.record.operation is not None:
+                volume.offline_for = volume.record.operation.id
+                volume.pause = Pause(self._site, [volume.record], is_complete=True)
 
     def advertise(self, node: Node) -> Node:
         """The node's record, with its plugins."""
@@ -121,48 +151,142 @@ class VolumeManager:
             if each.path
         }
 
-    def heard(self, records: Collection[DynamicVolume]) -> None:
+    def heard(self, records: Collection[DynamicVolume], state_index: int) -> None:
         """Receive the complete list of the volumes of the node."""
         listed = {record.storage_id: record for record in records}
         for volume_id, volume in self._volumes.items():
             record = listed.pop(volume_id, None)
+            if volume.offline_for and state_index < volume.listed_index:
+                continue  # from a server that lags behind
+            if record is not None:
+                volume.listed_index = state_index
             if record != volume.record or not volume.is_listed:
                 volume.record, volume.is_listed = record or volume.record, record is not None
                 volume.changed.notify()
         for record in listed.values():
-            self._volumes[record.storage_id] = _Volume(record, record.host_path)
-            self._scope.keep("volume", partial(self._follow, self._volumes[record.storage_id]), record.id)
+            volume = _Volume(record, record.host_path, listed_index=max(state_index, record.modify_index))
+            self._volumes[record.storage_id] = volume
+            self._scope.keep("volume", partial(self._follow, volume), record.id)
 
     async def of(self, alloc: Allocation, group: TaskGroup) -> dict[str, HostVolume]:
-        """The dynamic volumes that an allocation asks for, by name, as soon as they are made. Raises: DriverError."""
+        """The dynamic volumes that an allocation asks for, by name, as soon as it may use them. Raises: DriverError."""
+
+        def asked() -> list[_Volume]:
+            return [
+                each
+                for each in self._volumes.values()
+                if each.is_listed and asks_for(alloc, group, each.record)
+            ]
+
+        while pause := next((each.pause for each in asked() if each.pause and each.pause.is_complete), None):
+            await pause.is_over.wait()
         found = {}
-        for volume in [
-            each for each in self._volumes.values() if each.is_listed and asks_for(alloc, group, each.record)
-        ]:
-            await volume.tried.wait()
+        for volume in asked():
             async with volume.lock:
                 pass
+            name = volume.record.name
             try:
-                found[volume.record.name] = HostVolume(name=volume.record.name, path=volume.usable_path())
+                found[name] = HostVolume(name=name, path=await self._usable_path(volume))
             except Conflict as error:
                 raise DriverError(error.message, recoverable=True) from None
+            if volume.record.is_unfilled and not (volume.outcome and volume.outcome.is_filled):
+                raise DriverError(f"host volume {name!r} is still to be filled", recoverable=True)
         return found
+
+    def _known(self, storage_id: str) -> _Volume:
+        if (volume := self._volumes.get(storage_id)) is None:
+            raise Unavailable("the node has not heard of this volume yet; try again", retry_after_s=1)
+        return volume
+
+    def record(self, storage_id: str) -> DynamicVolume:
+        """Raises: Unavailable."""
+        return self._known(storage_id).record
 
     async def path(self, storage_id: str) -> str:
         """The directory of a volume. Raises: Unavailable, Conflict."""
-        if (volume := self._volumes.get(storage_id)) is None:
-            raise Unavailable("the node has not heard of this volume yet; try again", retry_after_s=1)
+        return await self._usable_path(self._known(storage_id))
+
+    async def _usable_path(self, volume: _Volume) -> str:
         await volume.tried.wait()
+        await self._examine(volume)
         return volume.usable_path()
+
+    async def _examine(self, volume: _Volume) -> None:
+        """Bring the outcome up to date: a disk may have been mounted or unmounted since the volume was made."""
+        record, made = volume.record, volume.made
+        outcome = made
+        if made is not None and made.host_path and (record.identity or record.adoption or record.is_unfilled):
+            try:
+                outcome = examined(record, made, await self._plugins.look_at(record, made.host_path))
+            except OSError as error:
+                why = (
+                    f"its directory {made.host_path} cannot be opened: {error.strerror}; is the disk mounted?"
+                )
+                outcome = VolumeOutcome(revision=made.revision, error=why)
+            outcome = replace(outcome, is_filled=outcome.is_filled or volume.was_imported)
+        if made is volume.made and outcome != volume.outcome:
+            volume.outcome = outcome
+            volume.changed.notify()
+
+    @asynccontextmanager
+    async def paused(self, records: Sequence[DynamicVolume]) -> AsyncIterator[None]:
+        """Within the block, no task uses these volumes. Raises: Conflict."""
+        pause = Pause(self._site, records)
+        for record in records:
+            self._known(record.storage_id).pause = pause
+        try:
+            await pause.begin()
+            yield
+        finally:
+            pause.end()
+
+    async def take_offline(self, storage_id: str) -> None:
+        """Pause the users until the volume's move or restore has ended. Raises: Conflict, sqlite3.Error."""
+        volume = self._known(storage_id)
+        record, operation = volume.record, volume.record.operation
+        assert operation is not None
+        if volume.pause is None or not volume.offline_for:
+            volume.pause, volume.offline_for = Pause(self._site, [record]), operation.id
+        is_move = operation.source_node_id != operation.target_node_id
+        if not volume.pause.is_complete:
+            await volume.pause.begin(starts_over=operation.kind == RESTORE, is_move=is_move)
+        await self._store.put_volume(storage_id, self._to_store(volume, record))
+
+    async def _end_offline(self, volume: _Volume) -> None:
+        record, pause = volume.record, volume.pause
+        if not volume.offline_for or pause is None:
+            return
+        if (
+            volume.is_listed
+            and record.is_offline
+            and record.operation
+            and record.operation.id == volume.offline_for
+        ):
+            return
+        volume.offline_for, volume.pause = "", None
+        await self._remember(record.storage_id, self._to_store(volume, record))
+        names = {each.record.key[:2] for each in self._volumes.values()}
+        # if the volume has left this node, the stops of its users are on their way
+        if not record.superseded_by or (record.namespace, record.copy_of) in names:
+            pause.end()
+
+    def _to_store(self, volume: _Volume, record: DynamicVolume) -> DynamicVolume:
+        """Without a step to perform: the next agent must know its allocations before it continues an operation."""
+        if volume.offline_for and volume.pause and volume.pause.is_complete and record.is_offline:
+            return record.operating(is_step_done=True)
+        return replace(record, operation=None)
 
     @asynccontextmanager
     async def unused(self, storage_id: str) -> AsyncIterator[str]:
-        """Like `path`, for a volume without users. Tasks that come meanwhile wait for the end of the block."""
+        """Like `path`, for an import. Tasks that come meanwhile wait for the end of the block."""
         path, volume = await self.path(storage_id), self._volumes[storage_id]
         if volume.record.step or volume.record.copy_of or self._site.users(volume.record):
             raise Conflict(f'volume "{volume.record.name}" is in use; `encamp volume status` shows by what')
+        volume.was_imported = False
         async with volume.lock:
             yield path
+        volume.was_imported = True
+        volume.changed.notify()
 
     @asynccontextmanager
     async def kept(self, storage_id: str) -> AsyncIterator[str]:
@@ -210,26 +334,25 @@ class VolumeManager:
         operation_id = record.operation.id if record.operation and record.step and volume.is_listed else ""
         is_prepared = volume.outcome is not None and (record.state == READY or not record.copy_of)
         step = record.step_to_perform if operation_id and is_prepared else None
-        if (operation_id, step) == volume.doing:
-            return
-        if volume.work is not None:
+        is_unchanged = (operation_id, step) == volume.doing
+        if volume.work is not None and not is_unchanged:
             await volume.work.close()
+        await self._end_offline(volume)
+        if is_unchanged:
+            return
         if operation_id != volume.doing[0]:
             volume.steps = None
         volume.doing, volume.work = (operation_id, step), None
         if step is not None:
             from daemon.node.volumes.steps import Steps
 
-            volume.steps, volume.work = (
-                volume.steps or Steps(self._site, record),
-                Scope(f"volume {record.name}"),
-            )
-            volume.work.keep(
-                "volume operation", partial(volume.steps.perform, step, volume.usable_path), record.id
-            )
+            volume.steps = volume.steps or Steps(self._site, self, record)
+            volume.work = Scope(f"volume {record.name}")
+            volume.work.keep("volume operation", partial(volume.steps.perform, step), record.id)
 
     async def _follow(self, volume: _Volume) -> None:
         now_s, retry_at_s = asyncio.get_running_loop().time, 0.0
+        stored = None
         while volume.is_listed:
             seen, outcome = volume.changed.value, volume.outcome
             await self._steer(volume)
@@ -238,19 +361,55 @@ class VolumeManager:
                 or outcome.revision != volume.record.revision
                 or (outcome.error and now_s() >= retry_at_s)
             ):
-                outcome = volume.outcome = await self._carry_out(volume)
+                volume.made = await self._carry_out(volume)
                 retry_at_s = now_s() + RETRY_S
-                volume.tried.set()
-                await self._steer(volume)
-            if settled(volume.record, outcome) != volume.record:
-                await self._report(volume.record.id, outcome)
+            await self._examine(volume)
+            record, outcome = volume.record, volume.outcome
+            assert outcome is not None
+            after = settled(record, outcome)
+            essence = outcome.revision, after and (after.identity, after.is_unfilled)
+            if not outcome.error and outcome.revision == record.revision and essence != stored:
+                await self._remember(record.storage_id, after and self._to_store(volume, after))
+                stored = essence
+            volume.tried.set()
+            await self._steer(volume)
+            if after != record:
+                await self._report(record.id, outcome)
                 await volume.changed.wait_past(seen, _REPORT_S)
             else:
-                await volume.changed.wait_past(seen, RETRY_S if outcome.error else None)
-        del self._volumes[volume.record.storage_id]
+                # a network share is left alone, because it may hang
+                is_watched = outcome.error or is_stable(record.identity)
+                await volume.changed.wait_past(seen, RETRY_S if is_watched else None)
+        await self._drop(volume)
+
+    async def _drop(self, volume: _Volume) -> None:
+        record = volume.record
+        del self._volumes[record.storage_id]
         volume.tried.set()
         await self._steer(volume)
-        await self._remember(volume.record.storage_id, None)
+        if record.state != DELETING and volume.path:
+            await self._report_unlisted(replace(record, host_path=volume.path), volume.listed_index)
+        if record.storage_id not in self._volumes:
+            await self._remember(record.storage_id, None)
+
+    async def _report_unlisted(self, record: DynamicVolume, listed_index: int) -> None:
+        """The servers know whether a user has removed the record, or a restore of their state."""
+        me = self._identity
+        request = UnlistedVolumeRequest(
+            node_id=me.node_id, secret_id=me.secret_id, volume=record, listed_index=listed_index
+        )
+        wait_s = _REPORT_S
+        while record.storage_id not in self._volumes:
+            try:
+                await self._server.call(NODE_REPORT_UNLISTED, request, timeout_s=NODE_REPORT_CALL_S)
+                return
+            except EncampError as error:
+                if isinstance(error, InvalidInput) or error.message.startswith(UNKNOWN_METHOD):
+                    return
+                if wait_s == _REPORT_S:
+                    log.warning("volume %s at %s has no record: %s", record.name, record.host_path, error)
+            await asyncio.sleep(wait_s)
+            wait_s = min(RETRY_S, 2 * wait_s)
 
     async def _carry_out(self, volume: _Volume) -> VolumeOutcome:
         record = replace(volume.record, host_path=volume.path)
@@ -273,20 +432,17 @@ class VolumeManager:
                 # the servers do not know of one whose job was purged, or that they took for lost
                 raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not terminated yet")
             else:
-                await self._remember(record.storage_id, record)
+                await self._remember(record.storage_id, self._to_store(volume, record))
                 await self._plugins.delete(record)
         except (VolumeProblem, OSError) as error:
             outcome = replace(outcome, error=str(error))
             if outcome != volume.outcome:
                 log.warning("volume %s (%s): %s", record.name, record.id, error)
-            return outcome
-        await self._remember(record.storage_id, settled(record, outcome))
         return outcome
 
     async def _remember(self, volume_id: str, record: DynamicVolume | None) -> None:
         try:
-            # the next agent must know its allocations before it continues an operation
-            await self._store.put_volume(volume_id, record and replace(record, operation=None))
+            await self._store.put_volume(volume_id, record)
         except (sqlite3.Error, Unavailable) as error:
             log.warning(
                 "volume %s is not stored yet: %s",

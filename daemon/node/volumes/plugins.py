@@ -21,7 +21,8 @@ import msgspec
 
 from daemon.aio.threads import in_thread
 from daemon.model.backup import RESTIC_ATTRIBUTE
-from daemon.model.volume import MKDIR, PENDING, DynamicVolume, plugin_attribute
+from daemon.model.directories import Directory
+from daemon.model.volume import MKDIR, PENDING, Adoption, DynamicVolume, outdated, plugin_attribute
 from daemon.node.config import NodeConfig
 from daemon.node.disk.prepare import remove_tree
 from daemon.node.disk.probe import DiskProbe
@@ -99,10 +100,15 @@ class VolumePlugins:
                 folder.write(mark.name, volume.superseded_by.encode(), 0o600)
                 mounts.sync(folder)
         elif not volume.superseded_by and mark.exists():
-            raise VolumeProblem(
-                f"its data is outdated: it was replaced by {mark.read_text()}, which the cluster's restored state "
-                "does not know; see `encamp help backups`"
-            )
+            raise VolumeProblem(outdated(mark.read_text()))
+
+    async def look_at(self, volume: DynamicVolume, path: str) -> Directory:
+        """Raises: OSError."""
+        from daemon.node.volumes.directories import look_at
+
+        if volume.adoption is Adoption.ACCEPTED:
+            self._probe.forget(path)
+        return await asyncio.to_thread(look_at, path)
 
     def anonymous_path(self, seed: str) -> str:
         """The directory for a volume that may never be created. Blocking. Raises: OSError."""

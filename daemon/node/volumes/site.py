@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from itertools import count
 from typing import Any, Protocol
 
 from daemon.model.volume import DynamicVolume
@@ -28,6 +30,34 @@ class User(Protocol):
     def running(self, task: str) -> tuple[Any, str]:
         """The runner of a running task, and the driver's id for it. Raises: NotFound, Conflict."""
 
+    async def check_space(self) -> None: ...
+
+    def can_pause(self, *, is_move: bool) -> bool: ...
+
+    def pause(self, key: str, *, starts_over: bool) -> None: ...
+
+    def is_paused_by(self, key: str) -> bool: ...
+
+
+class Order(Protocol):
+    """Keeps the order of `depends_on` among users."""
+
+    def first_to_stop(self, runners: Sequence[Any]) -> Sequence[User]: ...
+
+    def resume_paused(self, runners: Sequence[Any], key: str) -> None: ...
+
+
+class Volumes(Protocol):
+    """What steps need from the manager."""
+
+    def record(self, storage_id: str) -> DynamicVolume: ...
+
+    async def path(self, storage_id: str) -> str: ...
+
+    def paused(self, records: Sequence[DynamicVolume]) -> AbstractAsyncContextManager[None]: ...
+
+    async def take_offline(self, storage_id: str) -> None: ...
+
 
 @dataclass(frozen=True)
 class Site:
@@ -38,6 +68,11 @@ class Site:
     server: ServerPort
     #: the allocations of this node that have a volume and have not ended.
     users: Callable[[DynamicVolume], Sequence[User]]
+    order: Order
+    pause_numbers: Iterator[int] = field(default_factory=count)
     #: few pages are on their way here at a time, so that the responses to heartbeats do not wait behind many.
     pages: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))
     backups: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(2))
+
+    def users_of(self, volumes: Sequence[DynamicVolume]) -> list[User]:
+        return list(dict.fromkeys(user for volume in volumes for user in self.users(volume)))

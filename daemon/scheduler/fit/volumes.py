@@ -191,9 +191,9 @@ class GroupVolumes:
     def _unready(self, source: str) -> list[Check]:
         found = []
         for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
-            # the operation waits for these, but the system scheduler stops what runs on an infeasible node
-            is_awaited = status == "offline" and self.job.type == JobType.SYSBATCH
-            busy = {each.node_id for each in self._allocs if is_awaited and not each.terminal}
+            # the system scheduler stops what runs on an infeasible node, but that is for the operation to decide
+            is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
+            busy = {each.node_id for each in self._allocs if is_system and not each.terminal}
             ids = {
                 each.id for each in self._named[source] if each.status == status and each.node_id not in busy
             }

@@ -185,7 +185,7 @@ def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
 def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
     """Those that their nodes cannot provide, and operations that do not end. A lost node has an alert of its own."""
     for volume in state.table("volumes").values():
-        if volume.copy_of:
+        if volume.copy_of and not volume.is_found:
             continue
         id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
         if volume.state == UNAVAILABLE:
@@ -196,6 +196,8 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
         is_working = volume.step not in (None, Step.WAIT)
         if problem:
             summary = f"the volume {volume.name} cannot be written: {problem}"
+        elif volume.is_found:
+            summary = f"a node has a copy of the volume {volume.copy_of} that the restored state did not know"
         elif operation is not None and is_working and now_ns > operation.modify_time_ns + _VOLUME_STEP_NS:
             summary = f"the {operation.kind} of the volume {volume.name} has not ended after six hours"
         else:

@@ -104,7 +104,7 @@ class AlertController(Controller):
     async def reconcile(self) -> float | None:
         """Queue a message for each notifier whose news is complete."""
         state, clock = self._context.state, self._context.clock
-        if not state.table("notifiers"):
+        if not state.table("notifiers") or state.volumes.writer.is_rehearsal:
             self._tracker, self._groupings = Tracker(), {}
             return None
         await self._show_alive()

@@ -90,6 +90,8 @@ class Deliveries(Controller):
     async def reconcile(self) -> None:
         """Start and end the tasks of the notifiers."""
         wanted = {(each.name, each.modify_index) for each in self._context.state.table("notifiers").values()}
+        if self._context.state.volumes.writer.is_rehearsal:
+            wanted.clear()
         for key in sorted(self._scopes.keys() - wanted):
             await self._scopes.pop(key).close()
         for name, index in sorted(wanted - self._scopes.keys()):
@@ -205,6 +207,7 @@ class Deliveries(Controller):
 
     async def deliver(self, row: StoredNotifier, message: Message) -> str:
         """Send one message past the queue. Returns why that has failed, or ""."""
+        self._context.state.volumes.writer.require_real("notifies nobody")
         return (await self._attempt(row, message)).problem
 
     async def _attempt(self, row: StoredNotifier, message: Message, **more: object) -> Outcome:
@@ -221,6 +224,7 @@ class Deliveries(Controller):
     async def beat(self, row: StoredNotifier) -> str:
         """Call the heartbeat URL, if there is one. This also notices a missing variable before a message needs it."""
         try:
+            self._context.state.volumes.writer.require_real("notifies nobody")
             url = self.secrets(row).get("heartbeat_url")
         except EncampError as error:
             return error.message

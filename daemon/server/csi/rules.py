@@ -54,6 +54,8 @@ def advance(state: State, records: VolumeRecords, controllers: Controllers, now_
             rows[node_id] = row
     _grant(state, volume, rows)
     records = VolumeRecords(volume, rows, call)
+    if state.volumes.writer.is_rehearsal:
+        return records
     return records if call is not None else _with_call(state, records, controllers, now_ns)
 
 
@@ -186,6 +188,8 @@ def _grant(state: State, volume: CSIVolume, rows: dict[str, CSIAttachment]) -> N
                 continue
             row = rows[node_id]
             why = _obstacle(state, rows, row, claim, list(holders.values()))
+            if state.volumes.writer.is_rehearsal:
+                why = "the end of the rehearsal, which attaches no CSI volume"
             after = replace(claim, state=ClaimState.WAITING if why else ClaimState.GRANTED, waits_for=why)
             row = replace(row, claims=(*row.claims[:at], after, *row.claims[at + 1 :]))
             if not why:

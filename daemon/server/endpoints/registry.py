@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from daemon.api.backups import BACKUP_TARGETS
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.keyring import Keyring
@@ -18,6 +17,7 @@ from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
 from daemon.server.endpoints.alerts import AlertEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
+from daemon.server.endpoints.backup_targets import BackupTargetEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.csi import CSIEndpoints
@@ -51,7 +51,8 @@ from daemon.server.endpoints.usage import UsageEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.vault import VaultEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
-from daemon.server.endpoints.volume_data import BackupTargetEndpoints, VolumeDataEndpoints
+from daemon.server.endpoints.volume_data import VolumeDataEndpoints
+from daemon.server.endpoints.volume_steps import VolumeStepEndpoints
 from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
@@ -143,7 +144,8 @@ def endpoints(parts: Parts) -> list[object]:
         VersionEndpoints(context, leader),
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
-        BackupTargetEndpoints(context, BACKUP_TARGETS),
+        VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens)),
+        BackupTargetEndpoints(context, Repositories(context, parts.tokens)),
     ]
     served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
     return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]

@@ -16,9 +16,11 @@ from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
+from daemon.model.volume import PAUSES_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
 from daemon.server.context import ServerContext
+from daemon.server.queries import namespace_of
 from daemon.state.commands.cluster import RestoreEnd, RestorePart
 
 log = logging.getLogger("encamp.server")
@@ -75,17 +77,36 @@ class SnapshotEndpoints:
             if not size:
                 raise InvalidInput("no snapshot was sent")
             self._check_keys()
-            await self._without_services(lambda: self._end(restore_id))
+            deleted = self._context.state.deleted_since_backup()
+            await self._without_services(lambda: self._end(restore_id, request))
         except BaseException:
             self._give_up(restore_id)
             raise
         index = self._context.state.index
         log.warning("a restored snapshot has replaced the state at index %d", index)
-        await call.stream.send(encode(api.SnapshotRestored(index=index)))
+        await call.stream.send(encode(self._result(deleted)))
 
-    async def _end(self, restore_id: str) -> None:
-        await self._context.propose(
-            RestoreEnd(time_ns=self._context.clock.now_ns(), restore_id=restore_id, is_complete=True)
+    async def _end(self, restore_id: str, request: api.SnapshotRestoreRequest) -> None:
+        context = self._context
+        command = RestoreEnd(
+            time_ns=context.clock.now_ns(),
+            restore_id=restore_id,
+            is_complete=True,
+            is_rehearsal=request.is_rehearsal,
+            rehearsed_jobs=tuple((namespace_of(request.namespace), job_id) for job_id in request.jobs),
+            # older servers always revive them
+            revives_tokens=request.revives_tokens and context.state.feature_level >= PAUSES_SINCE,
+        )
+        await context.propose(command)
+
+    def _result(self, deleted: dict[str, str]) -> api.SnapshotRestored:
+        state, writer = self._context.state, self._context.state.volumes.writer
+        targets = {each.name for each in state.table("backup_targets").values()} - writer.took_over_ns.keys()
+        return api.SnapshotRestored(
+            index=state.index,
+            dropped_tokens=tuple(name for id_, name in deleted.items() if id_ not in state.acl.tokens),
+            revived_tokens=tuple(name for id_, name in deleted.items() if id_ in state.acl.tokens),
+            inherited_targets=tuple(sorted(targets)) if writer.predecessors else (),
         )
 
     def _give_up(self, restore_id: str) -> None:

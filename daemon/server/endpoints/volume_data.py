@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 from collections.abc import Callable
 from typing import Any
@@ -12,7 +13,6 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.base import Empty, Query
 from daemon.api.operation import Operation
-from daemon.api.resource import payload
 from daemon.jobspec.rules.volumes import VOLUME_ID
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobStatus, Trigger
@@ -20,59 +20,27 @@ from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job_kinds import is_parent
 from daemon.model.node import Node
 from daemon.model.volume import (
-    BACKUP,
     MKDIR,
     MOVE,
+    PAUSES_SINCE,
+    READY,
+    RESTORE,
     USUAL_CAPABILITIES,
+    Adoption,
     DynamicVolume,
-    Step,
     anonymous_name,
-    bound_id,
 )
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
-from daemon.server.endpoints.resource import PlainEndpoints
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.routing.to_node import NodeRouter
-from daemon.server.volumes.moves import require_idle
-from daemon.server.volumes.placement import find_volume, out_of_reach, too_old
-from daemon.server.volumes.repositories import Repositories, choose_snapshot
+from daemon.server.volumes.found import record_for
+from daemon.server.volumes.moves import backed_up_together, require_idle
+from daemon.server.volumes.placement import find_volume, is_current, out_of_reach, too_old
+from daemon.server.volumes.repositories import Repositories, choose_snapshot, stored_repository
 from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, VolumesPut
-
-
-class BackupTargetEndpoints(PlainEndpoints):
-    """The handlers of backup targets."""
-
-    async def put(self, request: Any, call: Call) -> Empty:
-        """At a new location, the repositories have no snapshots until they are copied there or backed up again."""
-        context, name = self._context, request.target.name
-        before, answer = self._table.get(name), await super().put(request, call)
-        if before is not None and before.repository != request.target.repository:
-            why = (
-                "the target has a new location, and there has been no backup since; the listed snapshots were "
-                "not copied"
-            )
-            for key in [
-                each.key
-                for each in context.state.volumes.repositories.values()
-                if each.target == name and each.volume_id
-            ]:
-                await context.propose(
-                    BackupRepositoryUpdate(time_ns=context.clock.now_ns(), key=key, error=why)
-                )
-        return answer
-
-    async def delete(self, request: api.Write, call: Call) -> Empty:
-        """Raises: Conflict, while a volume names the target."""
-        for each in self._context.state.volumes.all():
-            if each.backup is not None and each.backup.target == payload(request):
-                raise Conflict(
-                    f'volume "{each.name}" in namespace "{each.namespace}" uses this target; change its backup '
-                    f"block first"
-                )
-        return await super().delete(request, call)
 
 
 class VolumeDataEndpoints:
@@ -89,6 +57,8 @@ class VolumeDataEndpoints:
         self._leader = leader
         self._repositories = repositories
         self._to_node = to_node
+        #: a repeated report must not give a directory two records.
+        self._adding = asyncio.Lock()
 
     def _volume(self, request: api.VolumeWrite) -> DynamicVolume:
         return find_volume(self._context.state, request.namespace, request.id)
@@ -109,22 +79,62 @@ class VolumeDataEndpoints:
         )
 
     @handles(api.VOLUME_BACKUP)
-    async def back_up(self, request: api.VolumeWrite, call: Call) -> Empty:
+    async def back_up(self, request: api.VolumeBackupRequest, call: Call) -> Empty:
         """Begin a backup. Raises: NotFound, InvalidInput, Conflict."""
-        volume = self._volume(request)
-        for capability in volume.backup.capabilities if volume.backup else ():
-            call.require(capability, volume.namespace)
-        return Empty(index=await self._leader().volumes.back_up(volume))
+        controller = self._leader().volumes
+        volumes = controller.backup_set(self._volume(request), with_companions=request.with_companions)
+        for volume in volumes:
+            assert volume.backup is not None
+            for capability in volume.backup.capabilities:
+                call.require(capability, volume.namespace)
+        return Empty(index=await controller.back_up(volumes))
 
     @handles(api.VOLUME_RESTORE)
     async def restore(self, request: api.VolumeRestoreRequest, call: Call) -> Empty:
         """Begin a restore. Raises: NotFound, InvalidInput, Conflict."""
-        volume, volumes = self._volume(request), self._leader().volumes
-        row = choose_snapshot(self._named(volume.namespace, volume.name, call), volume, request.snapshot)
-        plan = volumes.planner().restore(
-            volume, self._node(request.node_id), row.key, request.snapshot, force=request.force
+        volume, controller = self._volume(request), self._leader().volumes
+        volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
+        repositories = {
+            each.name: choose_snapshot(
+                self._named(each.namespace, each.name, call), each, request.snapshot
+            ).key
+            for each in volumes
+        }
+        plan = controller.planner().restore(volumes, self._node(request.node_id), repositories, request)
+        return Empty(index=await controller.begin(plan))
+
+    @handles(api.VOLUME_ACCEPT)
+    async def accept(self, request: api.VolumeWrite, call: Call) -> Empty:
+        """Let jobs use a directory as it is. Raises: NotFound, InvalidInput, Conflict."""
+        state, volume = self._context.state, self._volume(request)
+        if volume.is_found and volume.state == READY:
+            replaced = find_volume(state, volume.namespace, volume.copy_of)
+            require_idle(state, replaced, needs_data=False)
+            return Empty(index=await self._leader().volumes.switch(replaced, volume))
+        require_idle(state, volume, needs_data=False)
+        if why := out_of_reach(state, volume):
+            raise Conflict(f'volume "{volume.name}" cannot be accepted: {why}')
+        if not is_current(state, volume.node_id):
+            raise Conflict(
+                f'volume "{volume.name}" has no identity before its node and all servers are upgraded'
+            )
+        return await self._put(
+            replace(volume, adoption=Adoption.ACCEPTED, is_unfilled=False, state_description="")
         )
-        return Empty(index=await volumes.begin(plan))
+
+    async def _put(self, volume: DynamicVolume) -> Empty:
+        command = VolumesPut(time_ns=self._context.clock.now_ns(), volumes=(volume,))
+        return Empty(index=(await self._context.propose(command)).index)
+
+    @handles(api.VOLUME_CONFIRM)
+    async def confirm(self, request: api.VolumeWrite, call: Call) -> Empty:
+        """Let the retention go on after a far smaller snapshot. Raises: NotFound, Conflict."""
+        volume = self._volume(request)
+        row = stored_repository(self._context.state, volume)
+        if row is None or not row.shrunk:
+            raise Conflict(f'no snapshot of volume "{volume.name}" waits for a confirmation')
+        command = BackupRepositoryUpdate(time_ns=self._context.clock.now_ns(), key=row.key, shrunk="")
+        return Empty(index=(await self._context.propose(command)).index)
 
     @handles(api.VOLUME_CANCEL)
     async def cancel(self, request: api.VolumeWrite, call: Call) -> Empty:
@@ -132,7 +142,7 @@ class VolumeDataEndpoints:
         volume = self._volume(request)
         if volume.operation is None or not volume.step:
             raise Conflict(f'volume "{volume.name}" has no move, restore or backup in progress')
-        if volume.operation.kind != BACKUP:
+        if volume.operation.kind in (MOVE, RESTORE):
             call.require(f"host-volume-{volume.operation.kind}", volume.namespace)
         return Empty(index=await self._leader().volumes.end_step(volume, None, "it was cancelled"))
 
@@ -140,6 +150,9 @@ class VolumeDataEndpoints:
     async def release(self, request: api.ReleaseRequest, call: Call) -> Empty:
         """Remove bindings. Raises: NotFound."""
         context, key = self._context, (namespace_of(request.namespace), request.job_id)
+        bound_id = context.state.volumes.bound_id
+        if (named := context.state.job(*key)) is not None:
+            key = named.namespace, bound_id(named)
         names = sorted({each.volume for each in context.state.volumes.bindings(*key)})
         if request.volume not in names:
             known = ", ".join(each or "host paths" for each in names) or "nothing"
@@ -195,7 +208,10 @@ class VolumeDataEndpoints:
             )
             found, token = page(rows, lambda each: each.key, request)
             index = max(state.table_index("volumes"), 1)
-            return api.RepositoryListResponse(index=index, repositories=tuple(found), next_token=token)
+            writer = state.volumes.writer if state.feature_level >= PAUSES_SINCE else None
+            return api.RepositoryListResponse(
+                index=index, repositories=tuple(found), next_token=token, writer=writer
+            )
 
         return await blocking(self._context, request, read, "volumes")
 
@@ -220,9 +236,12 @@ class VolumeDataEndpoints:
     async def import_(self, request: api.VolumeWrite, call: Call) -> None:
         """Pass an archive on to the node."""
         state, volume = self._context.state, self._volume(request)
-        require_idle(state, volume)
+        require_idle(state, replace(volume, is_unfilled=False))
         if why := state.volumes.in_use(volume):
             raise Conflict(f'volume "{volume.name}" {why}')
+        if is_current(state, volume.node_id) and not volume.is_unfilled:
+            # the node ends this when the volume has files. In a task of its own: it is not the client's write
+            await asyncio.ensure_future(self._put(replace(volume, is_unfilled=True)))
         space = state.scopes.namespace(volume.namespace)
         await self._ask_node(api.WRITE_ARCHIVE, volume, call, is_restricted=space is None or space.restricted)
 
@@ -258,45 +277,17 @@ class VolumeDataEndpoints:
         found: api.FilePage = await self._ask_node(api.READ_FILES, volume, call, query=request.query)
         return found
 
-    async def _performing(self, request: api.StepReport) -> DynamicVolume:
-        """The record whose current step the node speaks of. Raises: NotFound."""
-        await self._context.read_barrier()
-        node = authenticate(self._context.state, request.node_id, request.secret_id)
-        for each in self._context.state.volumes.in_operation(request.operation_id):
-            if (each.id, each.node_id, each.step_to_perform) == (request.volume_id, node.id, request.step):
-                return each
-        raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
-
-    @handles(api.NODE_BEGIN_STEP)
-    async def begin_step(self, request: api.StepReport, call: Call) -> api.StepGrant:
-        """A node asks before it touches any data: it may know the step from a server that lags behind."""
-        operation = (await self._performing(request)).operation
-        assert operation is not None
-        key = operation.repository if request.step not in (Step.WAIT, Step.STOP) else ""
-        access = self._repositories.access(self._repositories.get(key)) if key else None
-        return api.StepGrant(index=self._context.state.index, access=access)
-
-    @handles(api.NODE_REPORT_STEP)
-    async def report_step(self, request: api.StepReport, call: Call) -> Empty:
-        """Progress is kept in the leader's memory; only the end of a step is written to the log."""
-        record, volumes = await self._performing(request), self._leader().volumes
-        assert record.operation is not None
-        volumes.progress.setdefault((request.operation_id, request.step), {})[record.id] = (
-            request.done_bytes,
-            request.total_bytes,
-        )
-        if not request.has_ended:
-            return Empty(index=self._context.state.index)
-        if request.snapshots is not None:
-            await self._context.propose(
-                BackupRepositoryUpdate(
-                    time_ns=self._context.clock.now_ns(),
-                    key=record.operation.repository,
-                    snapshots=request.snapshots,
-                    error=request.error if request.step == Step.PRUNE else None,
-                )
-            )
-        return Empty(index=await volumes.end_step(record, request.step, request.error))
+    @handles(api.NODE_REPORT_UNLISTED)
+    async def report_unlisted(self, request: api.UnlistedVolumeRequest, call: Call) -> Empty:
+        """List a volume again that a restored state lacks. Raises: InvalidInput, Unavailable."""
+        context, state = self._context, self._context.state
+        await context.read_barrier()
+        node = authenticate(state, request.node_id, request.secret_id)
+        if request.listed_index >= state.restored_index or state.feature_level < PAUSES_SINCE:
+            return Empty(index=state.index)
+        async with self._adding:
+            record = record_for(state, node, request.volume, context.ids.new())
+            return Empty(index=state.index) if record is None else await self._put(record)
 
     @handles(api.NODE_ADD_VOLUME)
     async def add_anonymous(self, request: api.AnonymousVolumeRequest, call: Call) -> Empty:

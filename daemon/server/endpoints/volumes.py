@@ -16,7 +16,7 @@ from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.node import VOLUME_PROBLEM
-from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
+from daemon.model.volume import DELETING, READY, UNAVAILABLE, Adoption, DynamicVolume, settled
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -24,9 +24,9 @@ from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
-from daemon.server.volumes.moves import NO_RESTIC
+from daemon.server.volumes.moves import NO_RESTIC, backed_up_together
 from daemon.server.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
-from daemon.server.volumes.repositories import find_target, repository_of
+from daemon.server.volumes.repositories import find_target, stored_repository
 from daemon.state.commands import VolumeClaimRemove, VolumesForget, VolumesPut
 
 
@@ -51,6 +51,8 @@ class VolumeEndpoints:
             directory="",
             copy_of="",
             superseded_by="",
+            identity="",
+            adoption=Adoption.NONE,
             backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
         )
         if wanted.host_path or not wanted.plugin_id:
@@ -150,6 +152,40 @@ class VolumeEndpoints:
 
         return await blocking(self._context, request, read, "volumes")
 
+    @handles(api.VOLUME_SUMMARIES)
+    async def summaries(self, request: Query, call: Call) -> api.VolumeSummariesResponse:
+        """Like `list`, with the node, the jobs and the backups of each."""
+        found = await self.list(request, call)
+        summaries = tuple(map(self._summary, found.volumes))
+        return api.VolumeSummariesResponse(
+            index=found.index, summaries=summaries, next_token=found.next_token
+        )
+
+    def _summary(self, volume: DynamicVolume) -> api.VolumeSummary:
+        state = self._context.state
+        node = state.node(volume.node_id)
+        writers = {
+            *state.volumes.bound_jobs(volume),
+            *(each.job_id for each in state.volumes.writers(volume)),
+        }
+        jobs = writers | {alloc.job_id for alloc, _ in state.volumes.uses(volume)}
+        summary = api.VolumeSummary(
+            volume=volume,
+            node_name=node.name if node else "",
+            is_lost=node is None or node.lost,
+            is_unheard=node is not None
+            and not node.lost
+            and (node.is_absent or node.id in state.unheard_nodes),
+            jobs=tuple(sorted(jobs)),
+            writers=tuple(sorted(writers)),
+        )
+        if (row := stored_repository(state, volume)) is None:
+            return summary
+        problem = row.error or row.shrinkage or row.warning
+        return replace(
+            summary, snapshots=len(row.snapshots), last_backup_ns=row.newest_ns, backup_problem=problem
+        )
+
     @handles(api.VOLUME_GET)
     async def get(self, request: IdQuery, call: Call) -> api.VolumeResponse:
         """One volume. Raises: NotFound, InvalidInput."""
@@ -164,9 +200,7 @@ class VolumeEndpoints:
                 for each in state.volumes.all()
                 if (each.namespace, each.copy_of) == volume.key[:2] and each.superseded_by
             )
-            row = state.volumes.repositories.get(
-                repository_of(volume, volume.backup.target).key if volume.backup else ""
-            )
+            row = stored_repository(state, volume)
             node = state.node(volume.node_id)
             lacks_restic = volume.backup and node and RESTIC_ATTRIBUTE not in node.attributes
             return api.VolumeResponse(
@@ -183,6 +217,7 @@ class VolumeEndpoints:
                 backup_problem=f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
                 if lacks_restic
                 else "",
+                backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),
                 index=volume.modify_index,
                 volume=self._shown(volume),
                 allocations=tuple({alloc.id: alloc for alloc, _ in state.volumes.uses(volume)}.values()),

@@ -120,7 +120,7 @@ class CertificateController(Controller):
             issued = tuple(self._sign(id_, own[id_], roots[own[id_]]) for id_ in due[:_BATCH])
             await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
             return 0
-        if acme is not None:
+        if acme is not None and not self._context.state.volumes.writer.is_rehearsal:
             for at_ns, id_ in sorted(
                 (due_ns(rows.get(id_), acme.directory), id_) for id_ in ordered - self._busy
             ):

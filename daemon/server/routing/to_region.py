@@ -64,6 +64,8 @@ class RegionRouter:
         self.is_shared_write: Callable[[Any, Call], bool] = lambda request, call: False
         #: whether the configuration names servers of other regions.
         self.is_federated = is_federated
+        #: a rehearsal sends no request to another region.
+        self.is_rehearsal: Callable[[], bool] = lambda: False
 
     # ---- reading ----
 
@@ -203,6 +205,8 @@ class RegionRouter:
 
         Raises: Conflict, when two clusters have that name.
         """
+        if self.is_rehearsal():
+            raise Conflict(f"this cluster is a rehearsal, and does not contact region {region!r}")
         here = [each for each in self.servers() if each.region == region and each.is_here]
         clusters = {each.cluster_id: each.record for each in here if each.cluster_id}
         if len(clusters) > 1:

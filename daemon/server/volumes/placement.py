@@ -16,8 +16,10 @@ from daemon.model.volume import (
     DELETING,
     MKDIR,
     OPERATIONS_SINCE,
+    PAUSES_SINCE,
     PENDING,
     READY,
+    Adoption,
     DynamicVolume,
     node_changes,
     plugin_attribute,
@@ -58,9 +60,27 @@ def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
         why = "; ".join(f"{reason} ({count} of {len(nodes)} nodes)" for reason, count in counts)
         raise Conflict(f'no node can take volume "{wanted.name}": {why or "the cluster has no nodes"}')
     node = min(good, key=lambda node: (len(others.of(node.id)), node.id))
-    return replace(
+    record = replace(
         wanted, node_id=node.id, node_pool=node.node_pool, state=PENDING, revision=1, modify_index=0
     )
+    if record.is_unfilled and not is_current(state, node.id):
+        raise Conflict(
+            f"node {node.name} cannot create a volume from a snapshot or an archive; upgrade its agent"
+        )
+    return replace(record, adoption=Adoption.ANY) if lacks_identity(state, record) else record
+
+
+def is_current(state: State, node_id: str) -> bool:
+    """Whether the servers and this node know pauses, the writers of snapshots, and the identity of directories."""
+    node = state.node(node_id)
+    level = node.attributes.get(ATTRIBUTE, "") if node is not None else ""
+    return level.isdecimal() and min(int(level), state.feature_level) >= PAUSES_SINCE
+
+
+def lacks_identity(state: State, volume: DynamicVolume) -> bool:
+    """Other plugins may create scratch space anew at each boot, so only their volumes with backups get one."""
+    is_lasting = volume.plugin_id in ("", MKDIR) or volume.backup is not None
+    return is_lasting and not (volume.identity or volume.adoption) and is_current(state, volume.node_id)
 
 
 def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
@@ -112,7 +132,7 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         raise InvalidInput(
             f"capacity_max is below the {stored.capacity_bytes} bytes of the volume, which cannot shrink"
         )
-    schedules = {each.backup and (each.backup.cron, each.backup.time_zone) for each in (stored, wanted)}
+    schedules = {each.backup and each.backup.schedule for each in (stored, wanted)}
     tried_ns = stored.backup_tried_ns if len(schedules) == 1 else wanted.backup_tried_ns
     if (stored.backup or wanted.backup) and stored.state == READY and not node_changes(stored, wanted):
         # the node has nothing to do, so the volume may be in use
@@ -121,6 +141,9 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         wanted,
         backup_tried_ns=tried_ns,
         directory=stored.directory,
+        identity=stored.identity,
+        adoption=stored.adoption,
+        is_unfilled=stored.is_unfilled,
         operation=stored.operation,
         node_id=stored.node_id,
         node_pool=stored.node_pool,

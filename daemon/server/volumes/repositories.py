@@ -38,6 +38,13 @@ def repository_of(volume: DynamicVolume, target: str) -> BackupRepository:
     )
 
 
+def stored_repository(state: State, volume: DynamicVolume) -> BackupRepository | None:
+    """The repository that its `backup` block names."""
+    if volume.backup is None:
+        return None
+    return state.volumes.repositories.get(repository_of(volume, volume.backup.target).key)
+
+
 def find_target(state: State, name: str) -> BackupTarget:
     """Raises: InvalidInput."""
     targets = state.table("backup_targets")
@@ -112,14 +119,20 @@ class Repositories:
 
     def access(self, row: BackupRepository) -> RepositoryAccess:
         """Raises: InvalidInput, if the target or its variable is missing or wrong."""
-        target, items = find_target(self._context.state, row.target), {}
-        if target.secrets:
-            sealed = self._context.state.variables.get(DEFAULT, target.secrets.strip("/"))
-            if sealed is None:
-                raise InvalidInput(
-                    f"the variable {target.secrets!r} of backup target {target.name!r} does not exist; create it in "
-                    "the default namespace with `encamp var put`"
-                )
-            items = self._tokens.encrypter.open(sealed).items
-            check_credentials(target.secrets, items)
-        return replace(self.password(row), environment=items)
+        return replace(
+            self.password(row), environment=self.credentials(find_target(self._context.state, row.target))
+        )
+
+    def credentials(self, target: BackupTarget) -> dict[str, str]:
+        """Raises: InvalidInput, if its variable is missing or wrong."""
+        if not target.secrets:
+            return {}
+        sealed = self._context.state.variables.get(DEFAULT, target.secrets.strip("/"))
+        if sealed is None:
+            raise InvalidInput(
+                f"the variable {target.secrets!r} of backup target {target.name!r} does not exist; create it in "
+                "the default namespace with `encamp var put`"
+            )
+        items = self._tokens.encrypter.open(sealed).items
+        check_credentials(target.secrets, items)
+        return items

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
+from daemon.health.transitions import was_paused
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
 from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.backup import AGENT_RESTARTED
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
 from daemon.model.enums import JobType
@@ -18,6 +20,7 @@ from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
 from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step
+from daemon.server.volumes.placement import is_current
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -48,17 +51,20 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
     is_near = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
-    if last.is_scheduled and _NODE_LOST.fullmatch(last.error) and is_near:
+    if last.is_scheduled and (_NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error) and is_near:
         return min(due_ns, retry_ns)
     return due_ns
 
 
-def backup_steps(state: State, volume: DynamicVolume) -> tuple[Step, ...]:
-    """Without a user there is no task for `before`, so the volume stays offline until its files are read."""
-    assert volume.backup is not None
-    if volume.backup.stop_tasks or (volume.backup.before and next(state.volumes.uses(volume), None) is None):
-        return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
-    return Step.CHECK, Step.BACKUP, Step.PRUNE
+def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
+    """Without a user there is no task for `before`, so the volumes stay offline until their files are read."""
+    policies = [each.backup for each in volumes if each.backup is not None]
+    is_unused = not state.volumes.users(volumes, leaving=False)
+    if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
+        return Step.CHECK, Step.BACKUP, Step.PRUNE
+    if is_current(state, volumes[0].node_id):
+        return Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
+    return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
 
 
 def obstacle(state: State, record: DynamicVolume) -> str:
@@ -116,9 +122,18 @@ def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, n
         was_stopped = bool(earlier) and earlier[-1].desired_description == STOPPED_FOR_VOLUME
         is_judged = newest.is_healthy or newest.is_unhealthy
         is_returning = was_stopped and not is_judged and budget.status(newest) in _RETURNING
-        if is_returning or waits_for_volume(state, job, group, newest, now_ns):
+        is_paused = not newest.terminal and _is_paused(state, job, group, newest, budget)
+        if is_returning or is_paused or waits_for_volume(state, job, group, newest, now_ns):
             absent.add(replica)
     return absent
+
+
+def _is_paused(state: State, job: Job, group: TaskGroup, alloc: Allocation, budget: Budget) -> bool:
+    """Also while it starts again."""
+    for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index):
+        if volume.is_offline or volume.step is Step.PAUSED_BACKUP:
+            return True
+    return budget.status(alloc) in _RETURNING and was_paused(state.alloc(alloc.id) or alloc)
 
 
 def _replica(job: Job, alloc: Allocation) -> str:
@@ -141,6 +156,8 @@ def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVo
 
 def _to_drain(state: State, node_ids: list[str], now_ns: int) -> Iterator[DynamicVolume]:
     for node in filter(None, map(state.node, node_ids)):
+        if node.is_absent:
+            continue
         began_ns = node.last_drain.updated_at_ns if node.last_drain else 0
         for volume in state.volumes.to_drain(node.id):
             last = volume.operation
@@ -148,6 +165,7 @@ def _to_drain(state: State, node_ids: list[str], now_ns: int) -> Iterator[Dynami
                 last
                 and last.kind == MOVE
                 and last.error
+                and not _NODE_LOST.fullmatch(last.error)
                 and last.modify_time_ns > max(began_ns, now_ns - MOVE_RETRY_NS)
             )
             if not volume.step and not has_failed:

@@ -10,13 +10,17 @@ from __future__ import annotations
 import logging
 import tempfile
 from pathlib import Path
-from typing import IO
+from typing import IO, TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.consensus.snapshot_file import FileWriter
-from daemon.model.backup import BackupRepository, state_folder
+from daemon.model.backup import DAY_NS, BackupRepository, BackupTarget, not_removed, state_folder
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.snapshots import OWN_SCHEDULE
+from daemon.model.volume import PAUSES_SINCE
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
@@ -24,6 +28,9 @@ from daemon.server.volumes.repositories import Repositories
 from daemon.state.changes import Changes
 from daemon.state.commands import BackupRepositoryUpdate
 from daemon.state.snapshots.snapshot import StateSnapshot
+
+if TYPE_CHECKING:
+    from daemon.restic.client import Restic
 
 log = logging.getLogger("encamp.backup")
 
@@ -55,6 +62,8 @@ class StateBackups(Controller):
     async def reconcile(self) -> float | None:
         """Take the snapshots that are due."""
         context, state = self._context, self._context.state
+        if state.volumes.writer.is_rehearsal:
+            return None
         targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
         self._tried = {each.name: self._tried.get(each.name, (0, 0.0)) for each in targets}
         for target in targets:
@@ -72,21 +81,18 @@ class StateBackups(Controller):
             if needed > index or context.clock.mono_s() >= due_s:
                 index, wait_s = state.index, target.snapshot_interval_ns / NS_PER_S
                 try:
-                    snapshots, why = await self._store(row), ""
+                    update = await self._store(target, row)
                 except (EncampError, OSError) as error:
                     log.error("cannot store the state in backup target %s: %s", target.name, error)
-                    snapshots, why, wait_s = None, str(error), min(wait_s, _RETRY_S)
+                    update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
+                    wait_s = min(wait_s, _RETRY_S)
                 self._tried[target.name] = index, context.clock.mono_s() + wait_s
-                await context.propose(
-                    BackupRepositoryUpdate(
-                        time_ns=context.clock.now_ns(), key=row.key, snapshots=snapshots, error=why
-                    )
-                )
+                await context.propose(replace(update, time_ns=context.clock.now_ns()))
         return min(
             (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._tried.values()), default=None
         )
 
-    async def _store(self, row: BackupRepository) -> dict[str, int]:
+    async def _store(self, target: BackupTarget, row: BackupRepository) -> BackupRepositoryUpdate:
         from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
 
         restic = Restic(self._repositories.access(row))
@@ -98,12 +104,40 @@ class StateBackups(Controller):
                 f"{error.message}. It has the state of another cluster: restore that with `encamp operator snapshot "
                 "fetch`, or use another location"
             ) from None
+        state = self._context.state
+        has_tags = state.feature_level >= PAUSES_SINCE
+        tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE) if has_tags else ()
         # not through a pipe: if this server died, restic would store a truncated file as the newest snapshot
-        with await in_thread(_as_file, self._context.state.snapshot()) as file:
-            await restic.back_up_file(STATE_FILE, file)
+        with await in_thread(_as_file, state.snapshot()) as file:
+            await restic.back_up_file(STATE_FILE, file, tags)
+        if has_tags:
+            return await self._maintain(restic, target, row, passwords)
         await restic.set_other_passwords(passwords)
-        await restic.prune(_KEEP)
-        return await restic.snapshots()
+        await restic.prune(_KEEP, ())
+        snapshots = {each.id: each.time_ns for each in await restic.snapshots()}
+        return BackupRepositoryUpdate(time_ns=0, key=row.key, snapshots=snapshots, error="")
+
+    async def _maintain(
+        self, restic: Restic, target: BackupTarget, row: BackupRepository, passwords: list[str]
+    ) -> BackupRepositoryUpdate:
+        """Set the keys, check the repository, and apply the retention."""
+        writer, listed = self._context.state.volumes.writer, await restic.snapshots()
+        # a predecessor that is alive may have another cluster key
+        keeps_keys = target.append_only or not writer.manages_predecessors(target.name, listed)
+        await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
+        today = self._context.clock.wall_ns() // DAY_NS
+        if target.verify_data and (parts := row.due_parts(today)):
+            await restic.check(parts)
+        warning = ""
+        if not target.append_only and len(listed) > _KEEP["last"]:
+            try:
+                await restic.prune(_KEEP, writer.removable(target.name, listed))
+            except Conflict as error:
+                warning = not_removed(error.message)
+            listed = await restic.snapshots()
+        return BackupRepositoryUpdate(
+            time_ns=0, key=row.key, details=tuple(listed), error="", warning=warning, verified_day=today
+        )
 
 
 def _as_file(snapshot: StateSnapshot) -> IO[bytes]:

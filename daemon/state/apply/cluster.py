@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.volume import PAUSES_SINCE
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AuthoritySet
 from daemon.state.commands.cluster import (
@@ -18,6 +19,7 @@ from daemon.state.commands.cluster import (
     ServersForget,
     ServerUpsert,
 )
+from daemon.state.volumes import Volumes
 
 
 @applies(ClusterInit)
@@ -29,6 +31,8 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
             f"the cluster is {known}, and cannot become {command.cluster_id}", cluster_id=known
         )
         return
+    if command.replaces and draft.tables.feature_level >= PAUSES_SINCE:
+        draft.put(draft.tables.backup_writer, Volumes(draft.tables).writer)
     draft.set_cluster_id(command.cluster_id)
     for server in command.servers:
         draft.upsert(draft.tables.servers, server)

@@ -41,6 +41,6 @@ def apply_restore_end(draft: Draft, command: RestoreEnd) -> None:
     if not command.is_complete:
         return
     try:
-        draft.replacement = incoming.take_over(tables, draft.index - tables.shift, draft.time_ns)
+        draft.replacement = incoming.take_over(tables, draft.index - tables.shift, draft.time_ns, command)
     except InvalidInput as error:
         draft.changes.result = error

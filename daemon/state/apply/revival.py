@@ -18,11 +18,13 @@ from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.resources import usage_of
+from daemon.model.volume import PAUSES_SINCE, bindings_in_force
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
 from daemon.state.commands import PlanApply
 from daemon.state.csi import CSITables
+from daemon.state.volumes import Volumes
 
 
 def lost_with(node: Node, allocs: Iterable[Allocation]) -> list[Allocation]:
@@ -41,7 +43,8 @@ def lost_with(node: Node, allocs: Iterable[Allocation]) -> list[Allocation]:
 def revive(draft: Draft, node: Node) -> None:
     """Take back the stops of a node that returns. `node`: its newest record, which still says that it is absent."""
     drain = node.last_drain
-    if node.drain_strategy is not None or (drain is not None and drain.updated_at_ns >= node.absent_since_ns):
+    is_draining = node.drain_strategy is not None
+    if not is_draining and drain is not None and drain.updated_at_ns >= node.absent_since_ns:
         return
     table = draft.tables.allocs
     #: the allocations of each job are read once, because a job may have very many.
@@ -51,6 +54,9 @@ def revive(draft: Draft, node: Node) -> None:
         job = draft.tables.jobs.get(key)
         # after a backup was made, the node may have heard of the stop
         if job is None or lost.alloc_modify_index <= draft.tables.restored_index:
+            continue
+        is_leaving = is_draining or lost.desired_transition.migrate
+        if is_leaving and not _waits_for_its_data(draft, node, job, lost):
             continue
         if key not in known:
             known[key] = {each.id: each for each in table.by_job(key, brief=True)}
@@ -73,6 +79,17 @@ def is_stale(draft: Draft, plan: PlanApply) -> bool:
     return False
 
 
+def _waits_for_its_data(draft: Draft, node: Node, job: Job, alloc: Allocation) -> bool:
+    """An allocation that is bound to a draining node may stay until the deadline, because nothing can replace it."""
+    drain, group = node.drain_strategy, job.group(alloc.task_group)
+    if draft.tables.feature_level < PAUSES_SINCE or group is None or alloc.desired_transition.by_user:
+        return False
+    if drain is None or drain.overdue(draft.time_ns):
+        return False
+    bindings = bindings_in_force(job, group, Volumes(draft.tables).bindings(*job.key))
+    return any((each.index, each.node_id) == (alloc.index, node.id) for each in bindings)
+
+
 def _may_continue(draft: Draft, node: Node, job: Job, alloc: Allocation) -> bool:
     versions = (job, *(draft.tables.old_versions.get(job.key) or ()))
     own = next((each for each in versions if each.version == alloc.job_version), None)
@@ -87,7 +104,7 @@ def _is_wanted(job: Job, alloc: Allocation, of_job: Iterable[Allocation]) -> boo
     """True when the job's newest version has a vacant place for it."""
     group = job.group(alloc.task_group)
     has_ended = job.stop or (bool(job.parent_id) and job.status == JobStatus.DEAD)
-    if has_ended or group is None or not group.count or alloc.desired_transition.migrate:
+    if has_ended or group is None or not group.count:
         return False
     is_nodewise = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
     others = [

@@ -1,9 +1,10 @@
 """Apply: the steps of moves, restores and backups of dynamic host volumes. Pure.
 
 Theory: every record that takes part in an operation carries it: the volumes, and the copies that will replace them. A
-step ends when all records that perform it have reported. The entry that begins the step `stop` also stops the users,
-and from then on no placement gets the volumes. The entry that ends the last step is the switch: each copy takes the
-name and id of its volume, and the old directory is superseded. A failure before that entry removes only the copies.
+step ends when all records that perform it have reported. From the step `stop` on, no placement gets the volumes. The
+node pauses their users; on an older node, the entry that begins that step ends them. The entry that ends the last step
+is the switch: each copy takes the name and id of its volume, the old directory is superseded, and users that must
+follow it to another node end. A failure before that entry removes only the copies.
 """
 
 from __future__ import annotations
@@ -12,16 +13,31 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import STOPPED_FOR_VOLUME
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import Conflict
-from daemon.model.volume import BACKUP, DELETING, DynamicVolume, Step, VolumeOperation
+from daemon.model.volume import (
+    BACKUP,
+    DELETING,
+    MOVE,
+    PAUSES_SINCE,
+    READY,
+    RESTORE,
+    DynamicVolume,
+    OperationResult,
+    Step,
+    VolumeOperation,
+    ends_before_move,
+)
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import (
     BackupRepositoryCreate,
     BackupRepositoryUpdate,
+    BackupTargetTakeOver,
+    RoomRelease,
     VolumeOperationBegin,
     VolumeStepEnd,
+    VolumeSwitch,
 )
 from daemon.state.quotas import counts_stops
 from daemon.state.volumes import Volumes
@@ -30,13 +46,52 @@ from daemon.state.volumes import Volumes
 @applies(VolumeOperationBegin)
 def apply_begin(draft: Draft, command: VolumeOperationBegin) -> None:
     """Store all records of the operation, unless one has changed since it was planned."""
+    if not _are_current(draft, command.volumes):
+        return
     for volume in command.volumes:
+        draft.upsert(draft.tables.volumes, _with_previous(draft, volume))
+    if command.room is not None:
+        draft.put(draft.tables.reserved_room, command.room)
+
+
+def _with_previous(draft: Draft, volume: DynamicVolume) -> DynamicVolume:
+    stored = draft.tables.volumes.get(volume.key)
+    if stored is None or (last := stored.operation) is None or draft.tables.feature_level < PAUSES_SINCE:
+        return volume
+    result = OperationResult(id=last.id, error=last.error, warning=last.warning, snapshot=last.snapshot)
+    return volume.operating(previous=result)
+
+
+def _are_current(draft: Draft, volumes: Sequence[DynamicVolume]) -> bool:
+    """If not, the result of the entry says so."""
+    for volume in volumes:
         stored = draft.tables.volumes.get(volume.key)
         if volume.modify_index != (stored.modify_index if stored is not None else 0):
             draft.changes.result = Conflict(f'volume "{volume.name}" has changed meanwhile; try again')
-            return
-    for volume in command.volumes:
-        draft.upsert(draft.tables.volumes, volume)
+            return False
+    return True
+
+
+@applies(RoomRelease)
+def apply_room_release(draft: Draft, command: RoomRelease) -> None:
+    """Let other jobs take the room."""
+    draft.remove(draft.tables.reserved_room, command.key)
+
+
+@applies(VolumeSwitch)
+def apply_switch(draft: Draft, command: VolumeSwitch) -> None:
+    """The switch of a move, without its steps."""
+    records = [command.volume, replace(command.copy, operation=None)]
+    if not _are_current(draft, records):
+        return
+    if taken := _taken_name(draft, records):
+        draft.changes.result = Conflict(f'the node of the copy has another volume "{taken}"')
+        return
+    for user in Volumes(draft.tables).users(records, leaving=True):
+        _end(draft, user)
+    _switch(draft, records)
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
 
 
 @applies(VolumeStepEnd)
@@ -54,6 +109,12 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         records = [
             each.operating(is_step_done=True) if each.id == command.volume_id else each for each in records
         ]
+        if command.snapshots:
+            records = [
+                each.operating(snapshot=command.snapshots[each.copy_of or each.name]) for each in records
+            ]
+        if command.warning:
+            records = [each.operating(warning=command.warning) for each in records]
         if command.awaits_budget:
             for record in records:
                 draft.upsert(draft.tables.volumes, record)
@@ -69,12 +130,13 @@ def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
     assert operation is not None
     if not any(each.step_to_perform for each in records):
         steps = operation.steps[1:]
-        is_switch = not steps and operation.kind != BACKUP
+        is_switch = not steps and operation.kind in (MOVE, RESTORE)
         if is_switch and (taken := _taken_name(draft, records)):
             fail(draft, records, f'another volume "{taken}" was created on the destination meanwhile')
             return True
-        # a forced restore has no step for this
-        stopped = _stop_users(draft, records, operation) if is_switch or steps[:1] == (Step.STOP,) else ()
+        stopped: set[str] = set()
+        if is_switch or steps[:1] == (Step.STOP,):
+            stopped = _stop_users(draft, records, operation, is_switch=is_switch)
         jobs = tuple(sorted({*operation.jobs, *stopped}))
         records = [
             each.operating(steps=steps, is_step_done=False, jobs=jobs, modify_time_ns=draft.time_ns)
@@ -107,28 +169,36 @@ def _taken_name(draft: Draft, records: list[DynamicVolume]) -> str:
     return next((key[1] for key in keys if key not in own and key in draft.tables.volumes), "")
 
 
-def _stop_users(draft: Draft, records: list[DynamicVolume], operation: VolumeOperation) -> set[str]:
-    """Returns the ids of their jobs."""
-    jobs = set()
-    for user in Volumes(draft.tables).users(
-        records, leaving=operation.source_node_id != operation.target_node_id
-    ):
-        jobs.add(user.job_id)
+def _stop_users(
+    draft: Draft, records: list[DynamicVolume], operation: VolumeOperation, *, is_switch: bool
+) -> set[str]:
+    """End the users that are not paused. Returns the ids of the jobs of all users."""
+    volumes = Volumes(draft.tables)
+    is_leaving = operation.source_node_id != operation.target_node_id
+    users = volumes.users(records, leaving=is_leaving)
+    for user in users:
         job = draft.tables.jobs.get((user.namespace, user.job_id))
         if job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH) and Step.STOP in operation.steps:
             continue  # it has begun after the step `wait`, and the node waits for it too
-        if (before := draft.tables.allocs.bare(user.id)) is not None and not before.server_terminal:
-            after = replace(
-                before,
-                desired_status=DesiredStatus.STOP,
-                desired_description=STOPPED_FOR_VOLUME,
-                holds_quota=draft.quotas is not None and counts_stops(draft.tables),
-                modify_index=draft.index,
-                modify_time_ns=draft.time_ns,
-                alloc_modify_index=draft.index,
-            )
-            draft.put_alloc(before, after)
-    return jobs
+        group = volumes.group_of(user)
+        must_end = is_leaving and (is_switch or group is None or ends_before_move(group))
+        if must_end or not operation.pauses:
+            _end(draft, user)
+    return {user.job_id for user in users}
+
+
+def _end(draft: Draft, user: Allocation) -> None:
+    if (before := draft.tables.allocs.bare(user.id)) is not None and not before.server_terminal:
+        after = replace(
+            before,
+            desired_status=DesiredStatus.STOP,
+            desired_description=STOPPED_FOR_VOLUME,
+            holds_quota=draft.quotas is not None and counts_stops(draft.tables),
+            modify_index=draft.index,
+            modify_time_ns=draft.time_ns,
+            alloc_modify_index=draft.index,
+        )
+        draft.put_alloc(before, after)
 
 
 def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
@@ -154,10 +224,12 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
             directory=old.storage_id,
             name=f"{old.name}.replaced-{copy.id[:8]}",
             copy_of=old.name,
-            superseded_by=f"{copy.host_path} on node {copy.node_id[:8]}",
+            superseded_by=copy.place,
             backup=None,
             operation=None,
         )
+        if old.is_unfilled and old.state == READY:
+            superseded = replace(superseded, state=DELETING)
         for each in (current, superseded):
             draft.put(table, replace(each, revision=revision, modify_index=draft.index))
         for row in [each for each in draft.tables.bindings.values() if each.namespace == old.namespace]:
@@ -183,10 +255,27 @@ def apply_repository_create(draft: Draft, command: BackupRepositoryCreate) -> No
 @applies(BackupRepositoryUpdate)
 def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> None:
     """Store the result of a backup, or the snapshots that a restore has seen."""
-    if (row := draft.tables.backup_repositories.get(command.key)) is not None:
-        snapshots = row.snapshots if command.snapshots is None else command.snapshots
+    if (row := draft.tables.backup_repositories.get(command.key)) is None:
+        return
+    snapshots = command.snapshots
+    if command.details is not None:
+        row = row.with_details(command.details, Volumes(draft.tables).writer)
+        snapshots = {each.id: each.time_ns for each in command.details}
+    if snapshots is not None:
         lost_ns = row.newest_ns if row.snapshots and not snapshots else row.lost_ns
-        error = row.error if command.error is None else command.error
-        draft.upsert(
-            draft.tables.backup_repositories, replace(row, snapshots=snapshots, error=error, lost_ns=lost_ns)
-        )
+        row = replace(row, snapshots=snapshots, lost_ns=lost_ns)
+    for field in ("error", "warning", "verified_day", "shrunk"):
+        if (value := getattr(command, field)) is not None:
+            row = replace(row, **{field: value})
+    draft.upsert(draft.tables.backup_repositories, row)
+
+
+@applies(BackupTargetTakeOver)
+def apply_take_over(draft: Draft, command: BackupTargetTakeOver) -> None:
+    """The target counts as changed, so that the next snapshot of the state tells its readers at once."""
+    targets = draft.tables.stored["backup_targets"].rows
+    if (target := targets.get(command.name)) is not None:
+        writer = Volumes(draft.tables).writer
+        took_over_ns = writer.took_over_ns | {command.name: command.day_ns}
+        draft.put(draft.tables.backup_writer, replace(writer, took_over_ns=took_over_ns))
+        draft.upsert(targets, target)

@@ -71,8 +71,15 @@ class RestorePart(Command, frozen=True, kw_only=True):
 class RestoreEnd(Command, frozen=True, kw_only=True):
     """The end of a restore: the parts become the state from here on. If it is not complete, they are dropped."""
 
+    newer: ClassVar[dict[str, int]] = Command.newer | dict.fromkeys(
+        ("is_rehearsal", "rehearsed_jobs", "revives_tokens"), 5
+    )
+
     restore_id: str
     is_complete: bool
+    is_rehearsal: bool = False
+    rehearsed_jobs: tuple[tuple[str, str], ...] = ()
+    revives_tokens: bool = False
 
 
 class Collect(Command, frozen=True, kw_only=True):

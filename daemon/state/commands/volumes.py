@@ -6,7 +6,8 @@ from typing import ClassVar
 
 from daemon.model.backup import BackupRepository
 from daemon.model.evaluation import Evaluation
-from daemon.model.volume import OPERATIONS_SINCE, DynamicVolume, Step, VolumeClaim
+from daemon.model.snapshots import Snapshot
+from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE, DynamicVolume, ReservedRoom, Step, VolumeClaim
 from daemon.state.commands.base import Command
 
 
@@ -53,15 +54,35 @@ class VolumeOperationBegin(Command, frozen=True, kw_only=True):
     """Begin an operation. Each record has the `modify_index` of the one that it was made from; a copy has 0."""
 
     since: ClassVar[int] = OPERATIONS_SINCE
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "room": PAUSES_SINCE}
 
     volumes: tuple[DynamicVolume, ...]
+    room: ReservedRoom | None = None
+
+
+class RoomRelease(Command, frozen=True, kw_only=True):
+    """End the reservation of a move or restore."""
+
+    since: ClassVar[int] = PAUSES_SINCE
+
+    key: tuple[str, str, str]
+
+
+class VolumeSwitch(Command, frozen=True, kw_only=True):
+    """A copy that was found on a node replaces its volume. Both have the `modify_index` at which that was decided."""
+
+    since: ClassVar[int] = PAUSES_SINCE
+
+    volume: DynamicVolume
+    copy: DynamicVolume
+    evaluations: tuple[Evaluation, ...] = ()
 
 
 class VolumeStepEnd(Command, frozen=True, kw_only=True):
     """One record has performed a step, or the operation has failed. `step` None: at whichever step."""
 
     since: ClassVar[int] = OPERATIONS_SINCE
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "awaits_budget": 5}
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "awaits_budget": 5, "snapshots": 5, "warning": 5}
 
     operation_id: str
     volume_id: str = ""
@@ -69,6 +90,9 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
     #: the next step would stop the users, and does not begin before another entry without this flag.
     awaits_budget: bool = False
     error: str = ""
+    warning: str = ""
+    #: by the name of each volume, the snapshot that was stored, or that will be restored.
+    snapshots: dict[str, str] = {}
     #: stored only if the entry stops the users, or lets them start.
     evaluations: tuple[Evaluation, ...] = ()
 
@@ -85,7 +109,24 @@ class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
     """Change the fields of a repository that are not None."""
 
     since: ClassVar[int] = OPERATIONS_SINCE
+    newer: ClassVar[dict[str, int]] = Command.newer | dict.fromkeys(
+        ("details", "warning", "verified_day", "shrunk"), PAUSES_SINCE
+    )
 
     key: str
     snapshots: dict[str, int] | None = None
     error: str | None = None
+    #: instead of `snapshots`.
+    details: tuple[Snapshot, ...] | None = None
+    warning: str | None = None
+    verified_day: int | None = None
+    shrunk: str | None = None
+
+
+class BackupTargetTakeOver(Command, frozen=True, kw_only=True):
+    """From this time of day on, this cluster manages the snapshots of its predecessors in a target."""
+
+    since: ClassVar[int] = PAUSES_SINCE
+
+    name: str
+    day_ns: int

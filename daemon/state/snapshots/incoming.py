@@ -12,13 +12,16 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from daemon.model.acl import SealedToken
 from daemon.model.authority import HTTPS, HTTPS_SINCE
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
-from daemon.model.volume import OPERATIONS_SINCE
+from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE
 from daemon.state.commands.base import LEAP
+from daemon.state.commands.cluster import RestoreEnd
 from daemon.state.key_table import KeyTable
 from daemon.state.routes import Routes
+from daemon.state.snapshots.kept import keep_present
 from daemon.state.snapshots.reader import SnapshotReader
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.tables import TOPICS, Tables
@@ -59,11 +62,15 @@ class Incoming:
             )
 
     @property
+    def tokens(self) -> list[SealedToken]:
+        return self._reader.tokens
+
+    @property
     def root_keys(self) -> list[RootKey]:
         """The keys that its variables need, as far as they have arrived."""
         return self._reader.root_keys
 
-    def take_over(self, old: Tables, log_index: int, time_ns: int) -> Tables:
+    def take_over(self, old: Tables, log_index: int, time_ns: int, command: RestoreEnd) -> Tables:
         """The new state, which replaces the old one at this entry of the log. Raises: InvalidInput."""
         if self._rest:
             raise InvalidInput(f"the snapshot is cut off within its piece {self._reader.pieces.count}")
@@ -80,13 +87,18 @@ class Incoming:
         new.time_ns = max(new.time_ns, time_ns)
         new.calendar = new.calendar.since(time_ns, old.calendar.ahead_ns(time_ns))
         new.table_indexes = dict.fromkeys(TOPICS, new.index)
+        if new.feature_level < OPERATIONS_SINCE <= old.feature_level:
+            for each in Volumes(new).earlier_bindings():
+                new.bindings.put(new.bindings.key_of(each), each)
+        if old.feature_level >= PAUSES_SINCE:
+            keep_present(old, new, command)
         if new.cluster_id == old.cluster_id and old.feature_level >= HTTPS_SINCE:
             _keep_https_root(old, new)
             _keep_what_was_sent(old, new)
             _keep_ingress(old, new)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
-        _settle_volumes(new, old.feature_level)
+        _settle_volumes(new)
         new.feature_level = old.feature_level
         new.incoming = None
         _add_unknown(old.keys, new.keys)
@@ -129,13 +141,10 @@ def _add_unknown(ours: KeyTable, theirs: KeyTable) -> None:
             ours.put(key)
 
 
-def _settle_volumes(new: Tables, level: int) -> None:
+def _settle_volumes(new: Tables) -> None:
     """End the operations in a backup, but keep their copies: one may have become the volume since, and been written."""
     for row in [each for each in new.volumes.values() if each.step]:
         new.volumes.put(row.key, row.operating(steps=(), error="the cluster's state was restored"))
-    if new.feature_level < OPERATIONS_SINCE <= level:
-        for each in Volumes(new).earlier_bindings():
-            new.bindings.put(new.bindings.key_of(each), each)
 
 
 def _keep_ingress(old: Tables, new: Tables) -> None:

@@ -11,6 +11,7 @@ from types import GenericAlias
 from typing import Any
 from zlib import crc32
 
+from daemon.model.acl import SealedToken
 from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
 from daemon.model.variable import RootKey
@@ -89,6 +90,10 @@ class SnapshotReader:
                     stored.load(self._tables, row)
         else:
             raise InvalidInput(f"the snapshot's piece {piece.number} is of an unknown kind: {piece.kind}")
+
+    @property
+    def tokens(self) -> list[SealedToken]:
+        return list(self._tables.tokens.values())
 
     @property
     def root_keys(self) -> list[RootKey]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import uuid
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from daemon.api import catalog as api
@@ -130,18 +131,27 @@ class Operator:
         volumes = app.volumes(index)
         ordered_s = self.observer.now_s
         expected = self._backups.rows_of(volumes)
-        for volume in volumes:
-            with self.timeline.during("backup", volume), self.timeline.during("backup", app.name):
-                await self.operate(api.VOLUME_BACKUP, api.VolumeWrite(id=volume))
+        with self._during("backup", (*volumes, app.name)):
+            await self.operate(api.VOLUME_BACKUP, api.VolumeBackupRequest(id=volumes[0]))
         self._backups.backup_succeeded(app.name, expected, ordered_s)
 
     async def restore(self, app, index, *, force=False):
         """Restore the newest snapshots of all volumes of an instance. Raises: Refused."""
-        for volume in app.volumes(index):
-            with self.timeline.during("restore", volume):
+        volumes = app.volumes(index)
+        with self._during("restore", volumes):
+            for volume in volumes:
                 self._writes.restore_ordered(volume, force=force)
-                await self.operate(api.VOLUME_RESTORE, api.VolumeRestoreRequest(id=volume, force=force))
+            request = api.VolumeRestoreRequest(id=volumes[0], force=force, with_companions=len(volumes) > 1)
+            await self.operate(api.VOLUME_RESTORE, request)
+            for volume in volumes:
                 self._writes.restore_succeeded(volume)
+
+    @contextmanager
+    def _during(self, operation, subjects):
+        with ExitStack() as stack:
+            for subject in subjects:
+                stack.enter_context(self.timeline.during(operation, subject))
+            yield
 
     async def operate(self, operation, request):
         """Begin a backup, move or restore, and wait for its success. Raises: Refused."""

@@ -1,0 +1,225 @@
+"""`encamp volume backup|backups|restore|confirm`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Any
+
+import click
+
+from daemon.api import volume_data as api
+from daemon.api.backups import BACKUP_PASSWORD, REPOSITORY_LIST
+from daemon.api.volumes import VOLUME_GET, VOLUME_SUMMARIES, VolumeSummary
+from daemon.cli import complete
+from daemon.cli.following.volume_follow import follow
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.text import clean, pairs
+from daemon.cli.views import volumes as view
+from daemon.cli.with_session import with_session
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.volume import DELETING, DynamicVolume
+
+#: how long a new leader may wait for nodes before it marks them as down.
+_UNHEARD_S = 300.0
+
+_volume_argument = click.argument("volume", default="", shell_complete=complete.volumes)
+_job_option = option(
+    "-job", default="", metavar="JOB", help="All volumes of this job.", shell_complete=complete.jobs
+)
+_detach_option = option("-detach", is_flag=True, help="Do not wait for the result.")
+
+
+@command("backup", example="encamp volume backup pg\nencamp volume backup -job db")
+@_volume_argument
+@_job_option
+@_detach_option
+@with_session
+def backup(session: Session, volume: str, job: str, detach: bool) -> None:
+    """Back up a volume, or those of a job, as their `backup` blocks say.
+
+    With `stop_tasks`, all volumes of an application are read in one pause, and replicas take turns.
+    """
+    if bool(volume) == bool(job):
+        raise InvalidInput("specify either a volume or -job")
+    if job:
+        begin = partial(session.call, api.VOLUME_BACKUP, with_companions=True)
+        _in_turn(session, _one_of_each_set(session, _of_job(session, job)), begin, detach=detach)
+        return
+    session.call(api.VOLUME_BACKUP, id=volume)
+    follow(session, volume, detach=detach)
+
+
+@command(
+    "backups", example="encamp volume backups\nencamp volume backups pg\nencamp volume backups -password pg"
+)
+@click.argument("name", default="", shell_complete=complete.volumes)
+@option(
+    "-password", is_flag=True, help="Print the location and the password with which restic reads the backups."
+)
+@json_option
+@with_session
+def backups(session: Session, name: str, password: bool, as_json: bool) -> None:
+    """List the snapshots of the volumes with this name, also of deleted ones. Without NAME, list all repositories."""
+    if password:
+        if not name:
+            raise InvalidInput("-password needs the name of a volume")
+        found = session.call(BACKUP_PASSWORD, name=name).repositories
+        plain = [{"Repository": each.location, "Password": each.password} for each in found]
+        session.show(plain, pairs(item for each in plain for item in each.items()), as_json=as_json)
+        return
+    pages = list(session.pages(REPOSITORY_LIST, prefix=name))
+    rows = [each for page in pages for each in page.repositories if name in ("", each.volume_name)]
+    now_ns = time.time_ns()
+    report = view.snapshots(rows, pages[0].writer, now_ns) if name else view.repositories(rows, now_ns)
+    session.show(rows, report, as_json=as_json)
+
+
+@command("confirm", example="encamp volume confirm pg")
+@click.argument("volume", shell_complete=complete.volumes)
+@with_session
+def confirm(session: Session, volume: str) -> None:
+    """Confirm that a volume has become far smaller on purpose, so that `keep` may remove its older snapshots again."""
+    session.call(api.VOLUME_CONFIRM, id=volume)
+    session.console.line(f'The next backups of volume "{volume}" may remove old snapshots again.')
+
+
+@command(
+    "restore",
+    example="encamp volume restore -job db\nencamp volume restore -snapshot 4f1c09ab -node m2 -force pg\n"
+    "encamp volume restore -lost -force",
+)
+@_volume_argument
+@_job_option
+@option(
+    "-lost",
+    is_flag=True,
+    help="All volumes of the nodes that are down or gone, in all namespaces. Needs -force.",
+)
+@option("-snapshot", default="", metavar="ID", help="The snapshot to restore. Default: the newest.")
+@option(
+    "-cluster", default="", metavar="ID", help="Whose snapshots to restore, if several clusters have written."
+)
+@option(
+    "-node",
+    "node_id",
+    default="",
+    metavar="NODE",
+    help="Restore on this node.",
+    shell_complete=complete.nodes,
+)
+@option(
+    "-force", is_flag=True, help="Restore although the volume's node is unreachable. Power that off first."
+)
+@option(
+    "-skip-space-check", is_flag=True, help="Restore although the files seem too large, as sparse ones do."
+)
+@_detach_option
+@with_session
+def restore(session: Session, /, volume: str, job: str, lost: bool, detach: bool, **wishes: Any) -> None:
+    """Restore backups into new directories, and restart the jobs with them.
+
+    With -job or -lost, the volumes of an application come from one backup, and change in one switch. The replaced data
+    stays until you delete it.
+    """
+    if [bool(volume), bool(job), lost].count(True) != 1:
+        raise InvalidInput("specify either a volume, -job or -lost")
+    if wishes["snapshot"] and (lost or wishes["cluster"]):
+        raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
+    if lost and not wishes["force"]:
+        raise InvalidInput(
+            "the lost nodes may have newer data, and may still write; power them off, and add -force"
+        )
+    if wishes["force"]:
+        session.console.warn(
+            "if the volume's old machine still has power, switch it off: its job may go on writing there"
+        )
+    begin = partial(session.call, api.VOLUME_RESTORE, with_companions=not volume, **wishes)
+    if lost:
+        _restore_lost(session, begin, detach=detach)
+        return
+    if job:
+        volumes = _with_snapshot(session, _of_job(session, job), wishes["snapshot"])
+        _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
+        return
+    begin(id=volume)
+    if others := session.call(VOLUME_GET, id=volume).backed_up_with:
+        session.console.warn(
+            f"its job also writes to {', '.join(others)}, which keep their present data; -job restores all together"
+        )
+    follow(session, volume, detach=detach)
+
+
+def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
+    pages = session.pages(VOLUME_SUMMARIES, namespace=namespace, allow_stale=False)
+    found = (each for page in pages for each in page.summaries)
+    return [each for each in found if not each.volume.copy_of and each.volume.state != DELETING]
+
+
+def _of_job(session: Session, job: str) -> list[DynamicVolume]:
+    """Its volumes that have a `backup` block. Raises: NotFound."""
+    volumes = [each.volume for each in _summaries(session, session.namespace) if job in each.writers]
+    if not any(each.backup for each in volumes):
+        raise NotFound(
+            f"job {job!r} writes to no volume with a backup block; `encamp help backups` shows how to add one"
+        )
+    if without := [each.name for each in volumes if not each.backup]:
+        session.console.warn(f"these volumes have no backup block, and are left out: {', '.join(without)}")
+    return [each for each in volumes if each.backup]
+
+
+def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str) -> list[DynamicVolume]:
+    """A snapshot belongs to one replica."""
+    rows = (each for page in session.pages(REPOSITORY_LIST) for each in page.repositories)
+    names = {each.volume_name for each in rows if snapshot[:8] in each.snapshots}
+    return [each for each in volumes if each.name in names] or volumes
+
+
+def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list[DynamicVolume]:
+    firsts = []
+    covered: set[tuple[str, str, str]] = set()
+    for volume in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
+        if volume.key not in covered:
+            firsts.append(volume)
+            others = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).backed_up_with
+            covered.update((volume.namespace, name, volume.node_id) for name in others)
+    return firsts
+
+
+def _in_turn(
+    session: Session, volumes: Sequence[DynamicVolume], begin: Callable[..., object], *, detach: bool
+) -> None:
+    """One failure does not keep the others from their turn."""
+    failures = []
+    for volume in volumes:
+        try:
+            begin(id=volume.id, namespace=volume.namespace)
+            follow(session, volume.id[:8], detach=detach, namespace=volume.namespace)
+        except (Conflict, NotFound, InvalidInput, PermissionDenied) as error:
+            failures.append(clean(error.message))
+    if failures:
+        raise Conflict("\n".join(failures))
+
+
+def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
+    until_s = time.monotonic() + _UNHEARD_S
+    with session.console.patience("the silent nodes to return, or to be marked as down"):
+        while any(each.is_unheard for each in _summaries(session, "*")):
+            if time.monotonic() > until_s:
+                raise Conflict(
+                    "some nodes are neither back nor down; see `encamp node status`, and try again"
+                )
+            time.sleep(1)
+    volumes = [each.volume for each in _summaries(session, "*") if each.is_lost]
+    if not volumes:
+        session.console.line("No volume is on a node that is down or gone.")
+    _in_turn(
+        session, _one_of_each_set(session, (each for each in volumes if each.backup)), begin, detach=detach
+    )
+    if without := [each.name for each in volumes if not each.backup]:
+        raise Conflict(
+            f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "
+            "without that data, use `encamp volume delete -force`, and create them again"
+        )

@@ -1,0 +1,169 @@
+"""The snapshots in a restic repository: which cluster has written each, and which ones belong together. Pure.
+
+Theory: a cluster that has restored another's state has its passwords, and may be a rehearsal or its successor. Only an
+operator can tell. So each snapshot names its writer in restic's tags, and says whether that has taken over. A cluster
+that has written after a takeover is alive, and keeps its snapshots.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC
+from typing import Annotated
+
+from msgspec import Meta
+
+from daemon.model.base import NS_PER_S, Wire
+from daemon.model.errors import Conflict, NotFound
+from daemon.model.wording import iso
+
+#: the writer of snapshots without tags.
+UNNAMED = "0.4"
+#: the tag of a snapshot that follows its own volume's `cron` and `keep`.
+OWN_SCHEDULE = "schedule=own"
+#: the tasks were paused; the action of `before` has run.
+PAUSED, RAN_BEFORE = "paused", "before"
+#: half the size is a sharp drop only if at least this much is missing.
+_DROP_BYTES = 1 << 20
+
+_Word = Annotated[str, Meta(max_length=64)]
+
+
+class Snapshot(Wire, frozen=True, kw_only=True):
+    """`id`: the short one. `time_ns`: the time of day. The sizes are None while they are unknown."""
+
+    id: _Word
+    time_ns: int
+    size_bytes: int | None = None
+    files: int | None = None
+    cluster: _Word = UNNAMED
+    #: the same in the snapshots that one backup has taken of several volumes.
+    backup_id: _Word = ""
+    was_paused: bool = False
+    ran_before: bool = False
+    #: its writer has not restored another's state, and so has also written the snapshots without tags.
+    is_original: bool = False
+    took_over_ns: int = 0
+
+    @classmethod
+    def tagged(cls, id_: str, time_ns: int, tags: Iterable[str]) -> "Snapshot":
+        values = {name: value[:64] for name, _, value in (tag.partition("=") for tag in tags)}
+        took_over_s = values.get("took-over", "")
+        return cls(
+            id=id_,
+            time_ns=time_ns,
+            cluster=values.get("cluster", UNNAMED),
+            backup_id=values.get("backup", ""),
+            was_paused=PAUSED in values,
+            ran_before=RAN_BEFORE in values,
+            is_original="original" in values,
+            took_over_ns=min(int(took_over_s), 2**33) * NS_PER_S if took_over_s.isdecimal() else 0,
+        )
+
+    def is_far_smaller_than(self, other: "Snapshot") -> bool:
+        if self.size_bytes is None or other.size_bytes is None:
+            return False
+        if 10 * self.size_bytes < other.size_bytes:
+            return True
+        return 2 * self.size_bytes < other.size_bytes and other.size_bytes - self.size_bytes >= _DROP_BYTES
+
+
+class BackupWriter(Wire, frozen=True, kw_only=True):
+    """This cluster as the writer of snapshots. Unlike the cluster's id, `id` survives the loss of a quorum."""
+
+    id: str
+    #: the writers whose state it has restored, directly or through others.
+    predecessors: tuple[str, ...] = ()
+    #: target -> the time of day of `backup-target take-over`.
+    took_over_ns: dict[str, int] = {}
+    #: it is a copy that must have no effect outside of its own machines.
+    is_rehearsal: bool = False
+
+    @property
+    def lineage(self) -> set[str]:
+        return {self.id, UNNAMED, *self.predecessors}
+
+    def tags(self, target: str) -> tuple[str, ...]:
+        tags = [f"cluster={self.id}"]
+        if not self.predecessors:
+            tags.append("original")
+        if target in self.took_over_ns:
+            tags.append(f"took-over={self.took_over_ns[target] // NS_PER_S}")
+        return tuple(tags)
+
+    def manages_predecessors(self, target: str, snapshots: Sequence[Snapshot]) -> bool:
+        """True if it has none, or has taken over, and none of them has written since."""
+        if not self.predecessors:
+            return True
+        inherited = self.lineage - {self.id}
+        newest_ns = max((each.time_ns for each in snapshots if each.cluster in inherited), default=0)
+        return self.took_over_ns.get(target, 0) > newest_ns
+
+    def removable(
+        self, target: str, snapshots: Sequence[Snapshot], schedule: str = OWN_SCHEDULE
+    ) -> tuple[str, ...]:
+        """restic's tag filters for the snapshots that this cluster's retention applies to."""
+        if not self.manages_predecessors(target, snapshots):
+            return (f"cluster={self.id},{schedule}",)
+        filters = tuple(f"cluster={name},{schedule}" for name in (self.id, *self.predecessors))
+        return (*filters, "") if schedule == OWN_SCHEDULE else filters
+
+    def require_real(self, refused: str) -> None:
+        """Raises: Conflict, in a rehearsal."""
+        if self.is_rehearsal:
+            raise Conflict(
+                f"this cluster is a rehearsal, and {refused}; to make it real, restore the state without -rehearsal"
+            )
+
+
+def by_writer(snapshots: Sequence[Snapshot], writer: BackupWriter | None) -> dict[str, list[Snapshot]]:
+    """Snapshots without tags count for the original cluster, if that is known."""
+    original = next((each.cluster for each in snapshots if each.is_original), UNNAMED)
+    if writer is not None and not writer.predecessors:
+        original = writer.id
+    groups: dict[str, list[Snapshot]] = {}
+    for each in sorted(snapshots, key=lambda each: each.time_ns):
+        groups.setdefault(original if each.cluster == UNNAMED else each.cluster, []).append(each)
+    return groups
+
+
+def of_one_cluster(
+    snapshots: Sequence[Snapshot], wanted: str, writer: BackupWriter | None = None, target: str = ""
+) -> list[Snapshot]:
+    """The snapshots among which "the newest" has a clear meaning. Raises: Conflict, NotFound."""
+    groups = by_writer(snapshots, writer)
+    if not groups:
+        raise NotFound("the repository has no snapshots")
+    listed = "; ".join(
+        f"{name}{' (this one)' if writer and name == writer.id else ''}, "
+        f"from {iso(own[0].time_ns, UTC)} to {iso(own[-1].time_ns, UTC)}"
+        for name, own in groups.items()
+    )
+    if wanted:
+        if wanted not in groups:
+            raise NotFound(f"cluster {wanted!r} has written no snapshot; these have: {listed}")
+        return groups[wanted]
+    takeovers = {name: own[-1].took_over_ns for name, own in groups.items()}
+    if writer is not None and target in writer.took_over_ns:
+        takeovers[writer.id] = writer.took_over_ns[target]
+    owner = max(takeovers, key=takeovers.__getitem__)
+    is_contested = any(name != owner and own[-1].time_ns > takeovers[owner] for name, own in groups.items())
+    if writer is not None:
+        related = [each for each in snapshots if each.cluster in writer.lineage]
+        if related and owner in writer.lineage and not is_contested:
+            return related
+    elif not is_contested:
+        return groups[owner]
+    raise Conflict(
+        f"it is unclear whose snapshots are meant, because these clusters have written: {listed}. "
+        "Choose one with -cluster"
+    )
+
+
+def taken_together(listings: Mapping[str, Sequence[Snapshot]], backup_id: str = "") -> dict[str, Snapshot]:
+    """By volume, the snapshots of this backup, or of the newest one that has all volumes; {}: there is none."""
+    backups: dict[str, dict[str, Snapshot]] = {}
+    for name, snapshots in listings.items():
+        for each in sorted(snapshots, key=lambda each: each.time_ns):
+            if each.backup_id and backup_id in ("", each.backup_id):
+                backups.setdefault(each.backup_id, {})[name] = each
+    whole = (backup for backup in backups.values() if len(backup) == len(listings))
+    return max(whole, key=lambda backup: max(each.time_ns for each in backup.values()), default={})

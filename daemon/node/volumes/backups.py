@@ -1,0 +1,250 @@
+"""Runs restic for all volumes of one backup or restore."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from daemon.aio.futures import all_or_cancel
+from daemon.aio.threads import in_thread
+from daemon.api.volume_data import RepositoryOrder
+from daemon.model.backup import AGENT_RESTARTED, not_removed
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict
+from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
+from daemon.model.volume import DynamicVolume, Step, VolumeOperation
+from daemon.node.volumes import directories
+from daemon.node.volumes.actions import run_action
+from daemon.node.volumes.mirror import TICK_NS
+from daemon.node.volumes.site import Site, Volumes
+from daemon.restic.client import Progress, Restic, ResticError
+
+log = logging.getLogger("encamp.volumes")
+
+#: for a storage that accepts no data while jobs are stopped.
+_OFFLINE_STALL_S = 60.0
+#: the users are paused after a pass that was this short, or after so many passes.
+_SHORT_PASS_S = 60.0
+_PASSES_MAX = 3
+#: a page may have been dirty for this long before a snapshot began.
+_DIRTY_NS = 600 * NS_PER_S
+_AT_ONCE = 3
+
+
+@dataclass
+class _Member:
+    """One volume, with what earlier steps of this agent have done."""
+
+    record: DynamicVolume
+    order: RepositoryOrder
+    restic: Restic
+    first_pass: str = ""
+    ran_before: bool = False
+    stored: Snapshot | None = None
+    done_bytes: int = 0
+    total_bytes: int = 0
+
+
+class Backups:
+    """One for each operation. `listings` and `warnings` are the results of the last step, also if that has failed."""
+
+    def __init__(self, site: Site, volumes: Volumes, operation: VolumeOperation, progress: Progress) -> None:
+        self._site = site
+        self._volumes = volumes
+        self._operation = operation
+        self._progress = progress
+        self._members: dict[str, _Member] = {}
+        self._may_pause = False
+        self.listings: dict[str, tuple[Snapshot, ...]] = {}
+        self.warnings: list[str] = []
+
+    async def perform(self, step: Step, orders: Sequence[RepositoryOrder]) -> None:
+        """Raises: EncampError, DriverError, OSError, ValueError."""
+        self.listings, self.warnings = {}, []
+        for order in orders:
+            restic = Restic(order.access, self._site.config.state_path / "restic")
+            record = self._volumes.record(order.storage_id)
+            member = self._members.setdefault(order.storage_id, _Member(record, order, restic))
+            member.order, member.restic = order, restic
+        if step in (Step.PAUSED_BACKUP, Step.OFFLINE_BACKUP, Step.RESTORE) or record.copy_of:
+            # stopped jobs and restores do not wait for other backups
+            await self._perform(step)
+            return
+        async with self._site.backups:
+            await self._perform(step)
+
+    async def _perform(self, step: Step) -> None:
+        match step:
+            case Step.CHECK:
+                await self._each(self._prepare)
+                await self._run_actions()
+            case Step.UPLOAD:
+                await self._each(self._first_pass)
+                self._may_pause = True
+            case Step.PAUSED_BACKUP:
+                await self._back_up_in_pause()
+                await self._each(self._list)
+            case Step.BACKUP | Step.OFFLINE_BACKUP:
+                await self._each(partial(self._back_up, step))
+                await self._each(self._list)
+            case Step.PRUNE:
+                await self._each(self._check)
+                await self._each(self._prune)
+            case Step.LIST:
+                await self._each(self._list)
+            case Step.RESTORE:
+                await self._restore()
+
+    async def _each(self, work: Callable[[_Member], Awaitable[None]]) -> None:
+        members = iter(self._members.values())
+
+        async def take_turns() -> None:
+            for member in members:
+                await work(member)
+
+        await all_or_cancel(take_turns() for _ in range(_AT_ONCE))
+
+    def _note_progress(self, member: _Member, done_bytes: int, total_bytes: int) -> None:
+        member.done_bytes, member.total_bytes = done_bytes, total_bytes
+        members = self._members.values()
+        self._progress(sum(each.done_bytes for each in members), sum(each.total_bytes for each in members))
+
+    async def _path(self, member: _Member) -> str:
+        return await self._volumes.path(member.record.storage_id)
+
+    async def _list(self, member: _Member) -> None:
+        snapshots = await member.restic.snapshots()
+        if self._operation.performer:
+            snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)
+        self.listings[member.record.storage_id] = tuple(snapshots)
+
+    # ---- backups ----
+
+    async def _prepare(self, member: _Member) -> None:
+        await self._path(member)
+        if await member.restic.prepare():
+            self.listings[member.record.storage_id] = ()
+        elif Step.PAUSED_BACKUP in self._operation.steps:
+            await member.restic.check()
+
+    async def _run_actions(self) -> None:
+        """An action that several volumes name runs once. An offline backup of an unused volume needs none."""
+        is_offline = Step.BACKUP not in self._operation.steps
+        by_action: dict[str, list[DynamicVolume]] = {}
+        for member in self._members.values():
+            policy = member.record.backup
+            if policy and policy.before and (self._site.users(member.record) or not is_offline):
+                by_action.setdefault(policy.before, []).append(member.record)
+                member.ran_before = True
+        for name, records in by_action.items():
+            await run_action(self._site, records, name)
+
+    async def _parent(self, member: _Member, path: str) -> str:
+        """The snapshot whose unchanged files need not be read again, or ""."""
+        parent = await member.restic.newest_of(path, member.order.cluster)
+        if parent is None:
+            return ""
+        await asyncio.to_thread(directories.mark_for_reading, path, parent.time_ns - _DIRTY_NS)
+        return parent.id
+
+    async def _first_pass(self, member: _Member) -> None:
+        now_s = asyncio.get_running_loop().time
+        for _ in range(_PASSES_MAX):
+            began_s = now_s()
+            settled_ns = time.time_ns() - TICK_NS
+            path = await asyncio.to_thread(directories.flush, await self._path(member))
+            parent = member.first_pass or await self._parent(member, path)
+            progress = partial(self._note_progress, member)
+            member.first_pass = await member.restic.upload(path, parent, member.order.cluster, progress)
+            await asyncio.to_thread(directories.mark_for_reading, path, settled_ns)
+            if now_s() - began_s < _SHORT_PASS_S:
+                return
+
+    async def _back_up_in_pause(self) -> None:
+        if not self._may_pause:
+            # the tasks run again, and the disruption budget has allowed only one pause
+            raise Conflict(AGENT_RESTARTED)
+        self._may_pause = False
+        for member in self._members.values():
+            await self._path(member)
+        try:
+            async with self._volumes.paused([member.record for member in self._members.values()]):
+                await self._each(partial(self._back_up, Step.PAUSED_BACKUP))
+        except (Conflict, OSError):
+            await self._each(self._forget_stored)
+            raise
+
+    async def _forget_stored(self, member: _Member) -> None:
+        """Without its partners it is of little use, and could displace a snapshot that has some."""
+        if member.stored is not None and not member.order.append_only:
+            with suppress(ResticError):
+                await member.restic.forget([member.stored.id])
+
+    async def _back_up(self, step: Step, member: _Member) -> None:
+        path, tags = await self._path(member), list(member.order.tags)
+        if step is Step.PAUSED_BACKUP:
+            path, parent = await asyncio.to_thread(os.path.realpath, path), member.first_pass
+            tags.append(PAUSED)
+        else:
+            path = await asyncio.to_thread(directories.flush, path)
+            parent = await self._parent(member, path)
+        if tags and member.ran_before:
+            tags.append(RAN_BEFORE)
+        stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
+        member.stored = await member.restic.back_up(
+            path, parent, tags, partial(self._note_progress, member), stall_s
+        )
+
+    async def _check(self, member: _Member) -> None:
+        try:
+            await member.restic.check(member.order.parts)
+        except ResticError as error:
+            raise Conflict(f"a snapshot was stored, but it may be unusable: {error}") from None
+
+    async def _prune(self, member: _Member) -> None:
+        """An empty volume may be a disk that is not mounted, and its snapshot must not displace those with data."""
+        order = member.order
+        if member.first_pass and not order.append_only:
+            try:
+                await member.restic.forget_uploads(order.cluster)
+            except ResticError as error:
+                log.warning("the first pass of volume %s was not removed: %s", member.record.name, error)
+        found = await asyncio.to_thread(directories.look_at, await self._path(member))
+        if not found.is_empty and not order.append_only:
+            try:
+                await member.restic.prune(order.keep, order.removable)
+            except ResticError as error:
+                self.warnings.append(not_removed(error.message))
+        await self._list(member)
+
+    # ---- restores ----
+
+    async def _restore(self) -> None:
+        needs, sources = {}, {}
+        for member in self._members.values():
+            path = await self._path(member)
+            snapshot = member.order.snapshot or await self._newest(member)
+            sources[path] = snapshot, await in_thread(directories.clear, path)
+            if self._operation.performer and not self._operation.skips_space_check:
+                needs[path] = await member.restic.restore_size(snapshot)
+        await in_thread(directories.require_room, needs)
+
+        async def restore(member: _Member) -> None:
+            path = await self._path(member)
+            await member.restic.restore(*sources[path], partial(self._note_progress, member))
+            await in_thread(directories.unwrap, path)
+
+        await self._each(restore)
+
+    async def _newest(self, member: _Member) -> str:
+        """Older servers leave the choice to the node."""
+        await self._list(member)
+        if not (snapshots := self.listings[member.record.storage_id]):
+            raise Conflict("the repository has no snapshots")
+        return snapshots[-1].id

@@ -1,0 +1,114 @@
+"""What a node asks of, and does to, the directory of a volume around restic's work. Blocking."""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+
+from daemon.model.directories import Directory
+from daemon.model.errors import Conflict
+from daemon.model.wording import size
+from daemon.node.disk.transfer import DEPTH_MAX
+from daemon.node.volumes import files
+from plugins import mounts, syscalls
+from plugins.folder import Folder
+
+#: these keep inode numbers and birth times on the disk.
+_STABLE = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "bcachefs")
+_RESTORING = ".encamp-restore"
+#: a restore leaves a twentieth of the free space to the jobs that are running, but no more than this.
+_SPARE_BYTES = 256 << 20
+
+
+def look_at(path: str) -> Directory:
+    """Raises: OSError."""
+    if os.path.exists(path) and not os.path.isdir(path):
+        return Directory("device", is_empty=False)
+    with Folder.at(path) as root:
+        identity = mounts.file_system_of(root)
+        if identity in _STABLE and (birth_ns := syscalls.birth_time_ns(root.fd)):
+            identity += f":{os.fstat(root.fd).st_ino}:{birth_ns}"
+    try:
+        with os.scandir(path) as entries:
+            return Directory(
+                identity, all(each.name in (files.LOST_AND_FOUND, files.IMPORTING) for each in entries)
+            )
+    except PermissionError:
+        return Directory(identity, is_empty=False)
+
+
+def flush(path: str) -> str:
+    """Afterwards, the next write to each mapped page changes its file's times. Returns the real path."""
+    with Folder.at(path) as root:
+        mounts.sync(root)
+    return os.path.realpath(path)
+
+
+def mark_for_reading(path: str, since_ns: int) -> None:
+    """Give the files that were modified since then a new ctime, so that restic does not skip them.
+
+    A write through a memory mapping changes no time while its page is dirty, as it may have been when restic read it.
+    """
+    with Folder.at(path) as root:
+        _mark_below(root, since_ns, DEPTH_MAX)
+
+
+def _mark_below(folder: Folder, since_ns: int, depth: int) -> None:
+    for name in folder.names():
+        # restic reports what it cannot read
+        with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+            facts = folder.look(name)
+            if stat.S_ISDIR(facts.st_mode) and depth:
+                with folder.folder(name) as below:
+                    _mark_below(below, since_ns, depth - 1)
+            elif stat.S_ISREG(facts.st_mode) and facts.st_mtime_ns >= since_ns:
+                _renew_ctime(folder, name)
+
+
+def _renew_ctime(folder: Folder, name: str) -> None:
+    try:
+        syscalls.touch_access_time(folder.fd, name)
+    except OSError as error:
+        if error.errno != errno.EROFS:
+            raise
+
+
+def require_room(needs: Mapping[str, tuple[int, int]]) -> None:
+    """`needs`: bytes and files by directory. Raises: Conflict, OSError."""
+    total: Counter[tuple[int, int]] = Counter()
+    for path, (size_bytes, count) in needs.items():
+        disk = os.statvfs(path)
+        # a directory with a project quota has a size of its own
+        key = os.stat(path).st_dev, disk.f_blocks
+        total[key] += size_bytes + count * disk.f_frsize
+        free = disk.f_bavail * disk.f_frsize
+        if total[key] > free - min(_SPARE_BYTES, free // 20):
+            raise Conflict(
+                f"the restore needs up to {size(total[key])} and a reserve, but {os.path.dirname(path)} has "
+                f"{size(free)} free; free some space, or use -node. If the files are sparse, use -skip-space-check"
+            )
+        if disk.f_files and count > disk.f_favail:
+            raise Conflict(f"the restore needs {count} inodes, but the disk has {disk.f_favail}; use -node")
+
+
+def clear(path: str) -> str:
+    """Remove what an interrupted attempt has restored. Returns the directory to restore into."""
+    with Folder.at(path) as root:
+        for name in root.names():
+            root.remove(name)
+        root.make(_RESTORING, 0o700).close()
+    return f"{path}/{_RESTORING}"
+
+
+def unwrap(path: str) -> None:
+    """A snapshot has the volume's directory as its only entry."""
+    with Folder.at(path) as root, root.folder(_RESTORING) as restored:
+        if len(names := restored.names()) != 1:
+            raise ValueError("the snapshot is not the backup of a volume")
+        os.rename(names[0], unique := os.urandom(16).hex(), src_dir_fd=restored.fd, dst_dir_fd=root.fd)
+        root.remove(_RESTORING)
+        files.lift(root, unique)

@@ -1,0 +1,87 @@
+"""Stops the tasks that use some volumes inside their allocations, and starts them again.
+
+Theory: an allocation keeps its room, quota, ports and files, so nothing can keep it from running again. A pause exists
+only in memory, and the next agent starts the tasks. A move or restore therefore also stores that its volume is offline
+(manager.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict
+from daemon.model.volume import DynamicVolume
+from daemon.node.volumes.site import Site, User
+
+#: for poststop tasks, and for batch jobs.
+POSTSTOP_S = 300.0
+BATCH_S = 3600.0
+_POLL_S = 0.05
+
+
+async def await_ends(site: Site, volumes: Sequence[DynamicVolume], *, only_batch: bool) -> None:
+    """Wait for users that end by themselves, or that the servers stop. Raises: Conflict."""
+
+    def awaited() -> list[User]:
+        return [each for each in site.users_of(volumes) if each.placed.is_batch or not only_batch]
+
+    limit_s = BATCH_S if only_batch else _stop_limit_s(awaited())
+    try:
+        async with asyncio.timeout(limit_s):
+            while users := awaited():
+                await users[0].done.wait()
+    except TimeoutError:
+        raise _too_slow(users[0], limit_s) from None
+
+
+def _stop_limit_s(users: Sequence[User]) -> float:
+    return POSTSTOP_S + sum(each.placed.group.stop_limit_ns for each in users) / NS_PER_S
+
+
+def _too_slow(user: User, limit_s: float) -> Conflict:
+    return Conflict(
+        f'job "{user.placed.job.id}" did not finish within {limit_s:.0f} s; stop it, and try again'
+    )
+
+
+class Pause:
+    """While `is_complete`, no task that uses the volumes runs, and the manager lets none start."""
+
+    def __init__(self, site: Site, volumes: Sequence[DynamicVolume], *, is_complete: bool = False) -> None:
+        self.is_complete = is_complete
+        self.is_over = asyncio.Event()
+        self._site = site
+        self._volumes = volumes
+        self._key = str(next(site.pause_numbers))
+        self._users: list[User] = []
+
+    async def begin(self, *, starts_over: bool = False, is_move: bool = False) -> None:
+        """`starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict."""
+        await await_ends(self._site, self._volumes, only_batch=True)
+        for user in self._site.users_of(self._volumes):
+            if not is_move:
+                await user.check_space()
+        now_s = asyncio.get_running_loop().time
+        limit_s = _stop_limit_s(self._site.users_of(self._volumes))
+        until_s = now_s() + limit_s
+        while active := self._active():
+            if now_s() > until_s:
+                raise _too_slow(active[0], limit_s)
+            for user in self._site.order.first_to_stop(active):
+                if user not in self._users and user.can_pause(is_move=is_move):
+                    self._users.append(user)
+                    user.pause(self._key, starts_over=starts_over)
+            await asyncio.sleep(_POLL_S)
+        self.is_complete = True
+
+    def _active(self) -> list[User]:
+        return [each for each in self._site.users_of(self._volumes) if not each.is_paused_by(self._key)]
+
+    def end(self) -> None:
+        """Let the tasks start again. Idempotent."""
+        self.is_complete = False
+        self.is_over.set()
+        users, self._users = self._users, []
+        self._site.order.resume_paused(users, self._key)

@@ -1,0 +1,84 @@
+"""BackupTarget.*: stores, tests and takes over the storage locations of backups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.base import Empty
+from daemon.api.resource import payload
+from daemon.model.backup import RepositoryAccess, location_of
+from daemon.model.errors import Conflict
+from daemon.model.volume import PAUSES_SINCE
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.context import ServerContext
+from daemon.server.endpoints.resource import PlainEndpoints
+from daemon.server.volumes.repositories import Repositories, find_target
+from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
+
+#: the folder and the password of a repository that stays empty. It has no dot, unlike all others.
+_TEST = "encamp-test"
+_TEST_S = 10.0
+
+
+class BackupTargetEndpoints(PlainEndpoints):
+    """The handlers."""
+
+    def __init__(self, context: ServerContext, repositories: Repositories) -> None:
+        super().__init__(context, api.BACKUP_TARGETS)
+        self._repositories = repositories
+
+    async def put(self, request: Any, call: Call) -> Empty:
+        """At a new location, the repositories have no snapshots until they are copied there or backed up again."""
+        context, target = self._context, request.target
+        before = self._table.get(target.name)
+        if target.verify_data is None and context.state.feature_level >= PAUSES_SINCE:
+            # reading costs money in some storages, so an upgrade does not turn it on
+            target = replace(target, verify_data=before is None or bool(before.verify_data))
+        answer = await super().put(replace(request, target=target), call)
+        if before is None or before.repository == target.repository:
+            return answer
+        why = "the target has a new location, and there has been no backup since; the listed snapshots were not copied"
+        for row in list(context.state.volumes.repositories.values()):
+            if row.target == target.name and row.volume_id:
+                await context.propose(
+                    BackupRepositoryUpdate(time_ns=context.clock.now_ns(), key=row.key, error=why)
+                )
+        return answer
+
+    async def delete(self, request: api.Write, call: Call) -> Empty:
+        """Raises: Conflict, while a volume names the target."""
+        for each in self._context.state.volumes.all():
+            if each.backup is not None and each.backup.target == payload(request):
+                raise Conflict(
+                    f'volume "{each.name}" in namespace "{each.namespace}" uses this target; change its backup '
+                    f"block first"
+                )
+        return await super().delete(request, call)
+
+    @handles(api.TARGET_TEST)
+    async def test(self, request: api.NameWrite, call: Call) -> Empty:
+        """Write to the storage from this server. Raises: InvalidInput, Conflict."""
+        from daemon.restic.client import Restic
+
+        state = self._context.state
+        state.volumes.writer.require_real("writes to no backup target")
+        target = find_target(state, request.name)
+        access = RepositoryAccess(
+            location=location_of(target.repository, _TEST),
+            password=_TEST,
+            environment=self._repositories.credentials(target),
+        )
+        await Restic(access).prepare(_TEST_S)
+        return Empty(index=state.index)
+
+    @handles(api.TARGET_TAKE_OVER)
+    async def take_over(self, request: api.NameWrite, call: Call) -> Empty:
+        """Declare that the other writers of a target are gone. Raises: InvalidInput, Conflict."""
+        state, clock = self._context.state, self._context.clock
+        state.volumes.writer.require_real("cannot take over a backup target")
+        find_target(state, request.name)
+        command = BackupTargetTakeOver(time_ns=clock.now_ns(), name=request.name, day_ns=clock.wall_ns())
+        return Empty(index=(await self._context.propose(command)).index)

@@ -1,0 +1,117 @@
+"""Node.BeginVolumeStep and Node.ReportVolumeStep: confirms the steps of volume operations, and stores their results."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.base import Empty
+from daemon.model.backup import DAY_NS
+from daemon.model.errors import Conflict, NotFound, Unavailable
+from daemon.model.volume import READY, RESTORE, DynamicVolume, Step
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.node_secret import authenticate
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+from daemon.server.volumes.orders import Members
+from daemon.server.volumes.repositories import Repositories
+from daemon.state.commands import BackupRepositoryUpdate
+
+
+class VolumeStepEndpoints:
+    """The handlers."""
+
+    def __init__(
+        self, context: ServerContext, leader: Callable[[], Leader], repositories: Repositories
+    ) -> None:
+        self._context = context
+        self._leader = leader
+        self._repositories = repositories
+
+    async def _performing(self, request: api.StepReport) -> DynamicVolume:
+        """The record whose current step the node speaks of. Raises: NotFound."""
+        await self._context.read_barrier()
+        node = authenticate(self._context.state, request.node_id, request.secret_id)
+        for each in self._context.state.volumes.in_operation(request.operation_id):
+            if (each.id, each.node_id, each.step_to_perform) == (request.volume_id, node.id, request.step):
+                return each
+        raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
+
+    def _day_of_step(self, record: DynamicVolume) -> int:
+        """The same in its grant and at its end."""
+        assert record.operation is not None
+        return self._context.state.calendar.day_ns(record.operation.modify_time_ns) // DAY_NS
+
+    @handles(api.NODE_BEGIN_STEP)
+    async def begin_step(self, request: api.StepReport, call: Call) -> api.StepGrant:
+        """A node asks before it touches any data: it may know the step from a server that lags behind."""
+        record = await self._performing(request)
+        assert record.operation is not None
+        state, access = self._context.state, self._repositories.access
+        if not request.step.uses_restic:
+            return api.StepGrant(index=state.index)
+        members = Members(state, record)
+        if not record.operation.performer:
+            return api.StepGrant(index=state.index, access=access(members.repository(record)))
+        if any(each.copy_of and each.state != READY for each in members.records):
+            raise Unavailable("not all new directories have been created yet", retry_after_s=0.5)
+        today = self._day_of_step(record)
+        orders = tuple(
+            members.order(each, access(members.repository(each)), today) for each in members.records
+        )
+        return api.StepGrant(index=state.index, orders=orders)
+
+    @handles(api.NODE_REPORT_STEP)
+    async def report_step(self, request: api.StepReport, call: Call) -> Empty:
+        """Progress is kept in the leader's memory; only the end of a step is written to the log."""
+        record = await self._performing(request)
+        context, volumes, operation = self._context, self._leader().volumes, record.operation
+        assert operation is not None
+        progress = volumes.progress.setdefault((request.operation_id, request.step), {})
+        progress[record.id] = request.done_bytes, request.total_bytes
+        if not request.has_ended:
+            return Empty(index=context.state.index)
+        if operation.performer and request.step.uses_restic:
+            return Empty(index=await self._end_for_all(record, request))
+        error = request.error
+        if request.snapshots is not None:
+            await context.propose(
+                BackupRepositoryUpdate(
+                    time_ns=context.clock.now_ns(),
+                    key=operation.repository,
+                    snapshots=request.snapshots,
+                    error=error if request.step == Step.PRUNE else None,
+                )
+            )
+        return Empty(index=await volumes.end_step(record, request.step, error))
+
+    async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
+        assert record.operation is not None
+        members = Members(self._context.state, record)
+        for each in members.records:
+            if each.storage_id in report.listings:
+                await self._store_listing(each, members.repository(each).key, report)
+        error, warning = report.error, report.warning
+        snapshots: dict[str, str] = {}
+        try:
+            if not error and report.step in (Step.BACKUP, Step.PAUSED_BACKUP):
+                snapshots = members.stored()
+            elif not error and report.step is Step.LIST and record.operation.kind == RESTORE:
+                snapshots, warning = members.to_restore()
+        except (Conflict, NotFound) as refusal:
+            error = refusal.message
+        return await self._leader().volumes.end_step(
+            record, report.step, error, snapshots=snapshots, warning=warning
+        )
+
+    async def _store_listing(self, record: DynamicVolume, key: str, report: api.StepReport) -> None:
+        command = BackupRepositoryUpdate(
+            time_ns=self._context.clock.now_ns(), key=key, details=report.listings[record.storage_id]
+        )
+        if report.step is Step.PRUNE and not report.error:
+            command = replace(
+                command, error="", warning=report.warning, verified_day=self._day_of_step(record)
+            )
+        await self._context.propose(command)
