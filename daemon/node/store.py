@@ -208,13 +208,13 @@ class NodeStore:
         """Store when a server was last heard. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._set("servers", "contact", contact)
 
-    async def load_sources_index(self) -> int:
-        """The log index of the newest variable or service that this node has read."""
-        return await asyncio.to_thread(self._known, "sources", int) or 0
+    async def load_sources_indexes(self) -> tuple[int, int]:
+        """The log indexes of the newest data that this node has read: of any kind, and of variables."""
+        return await asyncio.to_thread(self._known, "source indexes", tuple[int, int]) or (0, 0)
 
-    async def put_sources_index(self, index: int) -> None:
+    async def put_sources_indexes(self, indexes: tuple[int, int]) -> None:
         """Raises sqlite3.Error; Unavailable when too many writes wait."""
-        await self._set("servers", "sources", index)
+        await self._set("servers", "source indexes", indexes)
 
     async def load_addresses(self) -> dict[str, list[str]]:
         """The addresses of ports, each with its uses."""

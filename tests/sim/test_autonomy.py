@@ -167,6 +167,18 @@ async def test_a_server_that_has_missed_a_change_does_not_bring_the_old_value_ba
 
 
 @thorough
+@story(DATABASE, plan="mixed")
+async def test_a_server_that_has_only_missed_a_change_of_a_service_is_enough(user):
+    node = user.node_of(user.app, 0)
+    behind = user.cluster.servers[0]
+    behind.machine.kill(power_cut=True)
+    await user.restart(user.app, 60)
+    cut_all_power(user)
+    boot(user, node, behind)
+    await user.until(lambda: user.tasks, 25)
+
+
+@thorough
 @pytest.mark.parametrize("lack", ["servers", "variable"])
 @story(DATABASE)
 async def test_a_crashed_task_restarts_with_what_it_has(user, lack):

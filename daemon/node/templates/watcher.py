@@ -45,6 +45,7 @@ from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 
 log = logging.getLogger("encamp.templates")
 
+_OF_VARIABLES = (SourceKind.VARIABLE, SourceKind.VARIABLES)
 _RETRY_MAX_S = 15.0
 _TOKENS_TIMEOUT_S = 10.0
 #: minimum interval of queries, so that frequently changing variables do not keep the node busy.
@@ -124,7 +125,10 @@ class Watcher:
         self._server = server
         self._watched_index = state_index
         #: the index of the newest data that this node has read, also before its agent started.
-        self._read = Signal()
+        self._read_index = 0
+        #: the same for variables alone. Services change far more often, and a lone server may have missed that.
+        self._variables_index = 0
+        self._has_read = Signal()
         self._subscriptions: dict[Key, _Subscription] = {}
         #: notified when a key must be queried.
         self._new_keys = Signal()
@@ -137,22 +141,32 @@ class Watcher:
         """A leader has responded, so a query that has failed need not wait any longer."""
         self._heartbeats.notify()
 
-    def _state_index(self) -> int:
+    def _state_index(self, *, reads_services: bool = False) -> int:
         """What a server must know to be believed. The cluster's own word counts once there is one."""
-        return self._watched_index() or self._read.value
+        if index := self._watched_index():
+            return index
+        return self._read_index if reads_services else self._variables_index
 
     async def load(self, store: NodeStore) -> None:
-        self._read.raise_to(await store.load_sources_index())
+        self._read_index, self._variables_index = await store.load_sources_indexes()
+
+    def _note_read(self, key: Key, index: int) -> None:
+        if key.kind in _OF_VARIABLES and index > self._variables_index:
+            self._variables_index = index
+            self._has_read.notify()
+        if index > self._read_index:
+            self._read_index = index
+            self._has_read.notify()
 
     async def save(self, store: NodeStore) -> None:
         """Keep storing how far this node has read. Runs for ever."""
-        stored = self._read.value
+        stored = 0
         while True:
-            await self._read.wait_past(stored)
-            index = self._read.value
+            await self._has_read.wait_past(stored)
+            seen = self._has_read.value
             with suppress(sqlite3.Error, Unavailable):
-                await store.put_sources_index(index)
-                stored = index
+                await store.put_sources_indexes((self._read_index, self._variables_index))
+                stored = seen
             await asyncio.sleep(1)
 
     async def ask_any_server(self, reader: Reader) -> None:
@@ -168,7 +182,7 @@ class Watcher:
         request = SourcesRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
-            state_index=self._state_index(),
+            state_index=self._state_index(reads_services=any(key.kind not in _OF_VARIABLES for key in keys)),
             wants=tuple(_want(key, reader, -1) for key in keys),
             allow_stale=True,
         )
@@ -287,7 +301,7 @@ class Watcher:
         request = SourcesRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
-            state_index=self._state_index(),
+            state_index=self._state_index(reads_services=True),
             wants=tuple(_want(key, reader, index) for key, _, reader, index in asked),
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
         )
@@ -296,7 +310,7 @@ class Watcher:
         for found in answer.found:
             key, subscription, requester, _ = asked[found.at]
             subscription.store(key, requester, found)
-            self._read.raise_to(found.index)
+            self._note_read(key, found.index)
 
 
 def _want(key: Key, reader: Reader, known_index: int) -> Want:
