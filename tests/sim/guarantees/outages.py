@@ -26,6 +26,7 @@ class Outages:
         self._deadlines_s = defaultdict(list)
         #: job -> when it last had as many processes as it should.
         self._last_placed_s = defaultdict(float)
+        self._last_whole_s = defaultdict(float)
         self._counts = defaultdict(int)
         observer.on_sample.append(self._sample)
         observer.world.on_stop_signal.append(self._note_stop)
@@ -33,6 +34,10 @@ class Outages:
     def unplaced_for_s(self, job_id):
         """For how long one of the job's instances has not even been starting."""
         return self._observer.now_s - self._last_placed_s[job_id]
+
+    def short_for_s(self, job_id):
+        """For how long the job has lacked an instance without a break."""
+        return self._observer.now_s - self._last_whole_s[job_id]
 
     def _note_stop(self, task):
         self._allow_start(task.config.job_id)
@@ -52,6 +57,8 @@ class Outages:
             missing = observer.missing(job_id)
             if missing:
                 self.last_short_s[job_id] = observer.now_s
+            else:
+                self._last_whole_s[job_id] = observer.now_s
             starting = sum(deadline_s > observer.now_s for deadline_s in self._deadlines_s[job_id])
             self._update(job_id, is_out=missing > starting)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 
+from daemon.model.policies import SECOND
 from tests.sim.guarantees.observer import MACHINES, NOTICE_S, SETTLE_S
 from tests.sim.guarantees.outages import Outages
 from tests.sim.guarantees.timeline import CLUSTER
@@ -30,6 +31,7 @@ _JOB_CAUSES = {
     "competing-job",
     "quota",
     "overdue-drain",
+    "overdue-start",
     "dependency-down",
     "unplaced",
 }
@@ -95,6 +97,9 @@ class ReportingChecker:
                 observer.timeline.mark("dependency-down", job_id)
             if self._outages.unplaced_for_s(job_id) > NOTICE_S:
                 observer.timeline.mark("unplaced", job_id)
+            # operations that follow each other before the instance serves share one deadline
+            if self._outages.short_for_s(job_id) > group.update.healthy_deadline_ns / SECOND:
+                observer.timeline.mark("overdue-start", job_id)
             for task in observer.running(job_id):
                 if task.is_broken:
                     observer.timeline.mark("failing-version", job_id)
