@@ -6,7 +6,7 @@ import errno
 import os
 import stat
 from collections.abc import Generator, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 
 from daemon.api.volume_data import FileEntry
 from daemon.node.disk.transfer import DEPTH_MAX, Names
@@ -27,16 +27,41 @@ def shown(path: Names) -> str:
     return repr(b"/".join(path).decode(errors="replace")[:300] or ".")
 
 
+def _check_path(path: Names, names: Names) -> None:
+    for name in names:
+        if name in (b"", b".", b"..") or b"/" in name:
+            raise ValueError(f"the path {shown(path)} leaves the volume")
+    if len(path) > DEPTH_MAX:
+        raise ValueError(f"the path {shown(path)} is nested more than {DEPTH_MAX} deep")
+
+
 @contextmanager
 def parent_of(root: Folder, path: Names, *, make: int | None = None) -> Iterator[tuple[Folder, str]]:
     """The directory that contains a path, and the last name. Raises: ValueError if it leaves `root`; OSError."""
-    if any(each in (b"", b".", b"..") or b"/" in each for each in path):
-        raise ValueError(f"the path {shown(path)} leaves the volume")
-    if len(path) > DEPTH_MAX:
-        raise ValueError(f"the path {shown(path)} is nested more than {DEPTH_MAX} deep")
+    _check_path(path, path)
     *above, name = [os.fsdecode(each) for each in path] or ["."]
     with root.reach(above, make=make) as parent:
         yield parent, name
+
+
+class Parents(ExitStack):
+    """Like `parent_of` for many paths in a row: neighbours share their open directory."""
+
+    def __init__(self, root: Folder) -> None:
+        super().__init__()
+        self._root = root
+        self._last: tuple[Names, Folder] | None = None
+
+    def of(self, path: Names) -> tuple[Folder, str]:
+        """The directory is valid until the next call."""
+        if path and self._last is not None and self._last[0] == path[:-1]:
+            _check_path(path, path[-1:])
+            return self._last[1], os.fsdecode(path[-1])
+        self._last = None
+        self.close()
+        parent, name = self.enter_context(parent_of(self._root, path))
+        self._last = path[:-1], parent
+        return parent, name
 
 
 def walk(root: Folder, after: Names | None = None) -> Generator[tuple[Folder, FileEntry]]:
@@ -57,13 +82,29 @@ def _below(folder: Folder, path: Names, after: Names, mount: str) -> Iterator[tu
     first = after[len(path)] if after[: len(path)] == path and len(after) > len(path) else b""
     for raw in sorted(each for each in map(os.fsencode, folder.names()) if each >= first):
         name, inner = os.fsdecode(raw), (*path, raw)
-        with suppress(*_VANISHED):
+        try:
             entry = describe(folder, name, inner)
             if inner > after and not stat.S_ISSOCK(entry.mode):
                 yield folder, entry
             if stat.S_ISDIR(entry.mode):
                 with folder.folder(name) as below:
                     yield from _below(below, inner, after, mount)
+        except _VANISHED:
+            continue
+
+
+def sizes(folder: Folder, depth: int = DEPTH_MAX) -> Generator[os.stat_result]:
+    """What `stat` says of each regular file. It is several times faster than `walk`."""
+    with os.scandir(folder.fd) as entries:
+        for entry in entries:
+            try:
+                if entry.is_file(follow_symlinks=False):
+                    yield entry.stat(follow_symlinks=False)
+                elif depth and entry.is_dir(follow_symlinks=False):
+                    with folder.folder(entry.name) as below:
+                        yield from sizes(below, depth - 1)
+            except _VANISHED:
+                continue
 
 
 def inode_of(facts: os.stat_result) -> str:
@@ -91,7 +132,9 @@ def describe(parent: Folder, name: str, path: Names) -> FileEntry:
 
 def _xattrs(path: str) -> dict[bytes, bytes]:
     try:
-        names = map(os.fsencode, os.listxattr(path, follow_symlinks=False))
+        if not (listed := os.listxattr(path, follow_symlinks=False)):
+            return {}
+        names = map(os.fsencode, listed)
         return {
             name: os.getxattr(path, name, follow_symlinks=False) for name in names if name != _LOCAL_XATTR
         }
@@ -154,6 +197,20 @@ def set_metadata(parent: Folder, name: str, entry: FileEntry) -> None:
     if not stat.S_ISLNK(entry.mode):
         os.chmod(name, stat.S_IMODE(entry.mode), dir_fd=parent.fd)
     os.utime(name, ns=(entry.mtime_ns, entry.mtime_ns), dir_fd=parent.fd, follow_symlinks=False)
+
+
+def set_plain_metadata(fd: int, entry: FileEntry) -> bool:
+    """A faster `set_metadata` for an open file. Does nothing, and says so, if extended attributes are involved."""
+    try:
+        if entry.xattrs or any(os.fsencode(each) != _LOCAL_XATTR for each in os.listxattr(fd)):
+            return False
+    except OSError:
+        return False
+    if os.geteuid() == 0:
+        os.fchown(fd, entry.uid, entry.gid)
+    os.fchmod(fd, stat.S_IMODE(entry.mode))
+    os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))
+    return True
 
 
 def write_at(fd: int, data: bytes, offset: int) -> None:

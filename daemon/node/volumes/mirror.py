@@ -17,10 +17,11 @@ import hashlib
 import os
 import sqlite3
 import stat
+import threading
 import time
 import weakref
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 
 from msgspec.structs import replace
 
@@ -45,11 +46,29 @@ BLOCK_BYTES = 16 * 1024
 PAGE_BYTES = 384 * 1024
 _READ_BYTES = 8 * BLOCK_BYTES
 _DIGEST_BYTES = 16
+_CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 _ZEROS = bytes(BLOCK_BYTES)
 #: the coarsest timestamps of a file system.
 TICK_NS = 2 * NS_PER_S
 #: after this time a survey stops counting, and its sizes are too small.
 _SURVEY_S = 15.0
+#: threads that make many short system calls spend most of their time handing the interpreter's lock to each other.
+_SMALL_WORK = threading.Lock()
+_MANY_RANGES = 16
+#: SQLite limits the parameters of a query.
+_KEYS_MAX = 500
+#: a disk that hangs must not hold up the moves of other volumes.
+_TURN_S = 1.0
+
+
+@contextmanager
+def _in_turn(*, is_small_work: bool = True) -> Iterator[None]:
+    has_turn = is_small_work and _SMALL_WORK.acquire(timeout=_TURN_S)
+    try:
+        yield
+    finally:
+        if has_turn:
+            _SMALL_WORK.release()
 
 
 def _digest(block: bytes) -> bytes:
@@ -71,9 +90,10 @@ def answer(path: str, query: FileQuery) -> FilePage:
     """Raises: OSError; ValueError for a path that leaves the volume."""
     with Folder.at(path) as root:
         if query.ranges:
-            return FilePage(ranges=tuple(_differences(root, query.ranges)))
+            with _in_turn(is_small_work=len(query.ranges) > _MANY_RANGES), files.Parents(root) as parents:
+                return FilePage(ranges=tuple(_differences(parents, query.ranges)))
         page, entries, size = _survey(root) if query.surveys else FilePage(), [], 0
-        with closing(files.walk(root, query.after)) as found:
+        with _in_turn(), closing(files.walk(root, query.after)) as found:
             for _, entry in found:
                 entries.append(entry)
                 if (size := size + len(encode(entry))) >= PAGE_BYTES:
@@ -85,27 +105,22 @@ def _survey(root: Folder) -> FilePage:
     settled_ns, total, on_disk = time.time_ns() - TICK_NS, 0, 0
     mounts.sync(root)
     until_s = time.monotonic() + _SURVEY_S
-    with closing(files.walk(root)) as found:
-        for parent, entry in found:
+    with closing(files.sizes(root)) as found:
+        for facts in found:
             if time.monotonic() > until_s:
                 break
-            with suppress(FileNotFoundError):
-                if entry.size:
-                    facts = parent.look(os.fsdecode(entry.path[-1]))
-                    total += entry.size
-                    on_disk += facts.st_blocks * 512 // max(1, facts.st_nlink)
+            total += facts.st_size
+            on_disk += facts.st_blocks * 512 // max(1, facts.st_nlink)
     return FilePage(settled_ns=settled_ns, total_bytes=total, disk_bytes=on_disk)
 
 
-def _differences(root: Folder, parts: Iterable[FileRange]) -> Iterator[RangeData]:
+def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator[RangeData]:
     room = PAGE_BYTES
     for part in parts:
-        fd = None
-        with (
-            suppress(FileNotFoundError, NotADirectoryError),
-            files.parent_of(root, part.path) as (parent, name),
-        ):
-            fd = files.open_listed(parent, name, part.inode)
+        try:
+            fd = files.open_listed(*parents.of(part.path), part.inode)
+        except (FileNotFoundError, NotADirectoryError):
+            fd = None
         if fd is None:
             yield RangeData(length=part.length, is_gone=True)
             continue
@@ -172,6 +187,11 @@ class Mirror:
         self._pass = 0
         self._settled_ns = 0
         self._gone: set[Names] = set()
+        #: then the index has every file of the directory.
+        self._began_empty = not self._root.names()
+        #: small new files, which `write` creates; and those of them whose metadata it has set, too.
+        self._new: dict[Names, FileEntry] = {}
+        self._complete: set[Names] = set()
 
     def begin(self, first: FilePage) -> None:
         """Raises: OSError, if an empty directory has no room for the volume."""
@@ -185,27 +205,48 @@ class Mirror:
 
     def prepare(self, entries: Sequence[FileEntry]) -> list[FileEntry]:
         """Create the entries with their sizes. Returns those that need contents and metadata."""
-        wanted = []
-        for entry in entries:
-            key = b"/".join(entry.path)
-            [version] = self._index.execute(
-                "SELECT version FROM files WHERE path = ?", (key,)
-            ).fetchone() or [""]
-            with files.parent_of(self._root, entry.path) as (parent, name):
-                first = self._first_path(f"theirs {entry.inode}", key) if entry.has_hard_links else key
-                if first != key:
-                    with suppress(FileNotFoundError):
-                        parent.remove(name)
-                    files.link(self._root, tuple(first.split(b"/")), parent, name)
+        self._new, self._complete = {}, set()
+        keys = [b"/".join(entry.path) for entry in entries]
+        versions = self._versions(keys)
+        wanted, rows = [], []
+        with files.Parents(self._root) as parents:
+            for key, entry in zip(keys, entries, strict=True):
+                version = versions.get(key)
+                is_known = version == _version(entry)
+                is_plain = stat.S_ISREG(entry.mode) and not entry.has_hard_links
+                if is_plain and version is None and self._began_empty and 0 < entry.size <= _READ_BYTES:
+                    self._new[entry.path] = entry
+                    wanted.append(entry)
+                elif entry.has_hard_links and self._link(*parents.of(entry.path), entry):
                     version = ""
-                elif self._make(parent, name, entry, is_known=version == _version(entry)):
+                elif not (is_plain and is_known) and self._make(
+                    *parents.of(entry.path), entry, is_known=is_known
+                ):
                     wanted.append(entry)
                     version = ""
-            directory = encode(entry) if stat.S_ISDIR(entry.mode) else None
-            self._index.execute(
-                "REPLACE INTO files VALUES (?, ?, ?, ?)", (key, self._pass, version, directory)
-            )
+                directory = encode(entry) if stat.S_ISDIR(entry.mode) else None
+                rows.append((key, self._pass, version if is_known else "", directory))
+        self._index.executemany("REPLACE INTO files VALUES (?, ?, ?, ?)", rows)
         return wanted
+
+    def _versions(self, keys: Sequence[bytes]) -> dict[bytes, str]:
+        """By path, what earlier passes have copied. Paths that the index lacks are left out."""
+        found: dict[bytes, str] = {}
+        for start in range(0, len(keys), _KEYS_MAX):
+            some = keys[start : start + _KEYS_MAX]
+            query = f"SELECT path, version FROM files WHERE path IN ({','.join('?' * len(some))})"  # noqa: S608
+            found.update(self._index.execute(query, some))
+        return found
+
+    def _link(self, parent: Folder, name: str, entry: FileEntry) -> bool:
+        """Make it a hard link, unless this is the first name of its file."""
+        key = b"/".join(entry.path)
+        if (first := self._first_path(f"theirs {entry.inode}", key)) == key:
+            return False
+        with suppress(FileNotFoundError):
+            parent.remove(name)
+        files.link(self._root, tuple(first.split(b"/")), parent, name)
+        return True
 
     def _first_path(self, inode: str, path: bytes) -> bytes:
         self._index.execute("INSERT OR IGNORE INTO inodes VALUES (?, ?)", (inode, path))
@@ -246,6 +287,9 @@ class Mirror:
         """The ranges with the digests of what this directory has."""
         found = []
         for part in parts:
+            if part.path in self._new:
+                found.append(part)
+                continue
             with (
                 files.parent_of(self._root, part.path) as (parent, name),
                 open(parent.file(name), "rb", buffering=0) as file,
@@ -258,16 +302,11 @@ class Mirror:
         """Write the blocks of a response. Returns the ranges that it has not covered."""
         if not answers or not all(each.length for each in answers):
             raise ValueError("the source has sent an empty response")
+        with _in_turn(is_small_work=len(answers) > _MANY_RANGES), files.Parents(self._root) as parents:
+            for part, data in zip(parts, answers, strict=False):
+                self._write_range(*parents.of(part.path), part, data)
         rest = []
         for part, data in zip(parts, answers, strict=False):
-            if data.is_gone:
-                self._gone.add(part.path)
-            with (
-                files.parent_of(self._root, part.path) as (parent, name),
-                open(parent.file(name, os.O_WRONLY), "wb", buffering=0) as file,
-            ):
-                for offset, block in data.blocks:
-                    files.write_at(file.fileno(), block, offset)
             if data.length < part.length:
                 digests = part.digests[data.length // BLOCK_BYTES * _DIGEST_BYTES :]
                 rest.append(
@@ -280,6 +319,23 @@ class Mirror:
                 )
         return [*rest, *parts[len(answers) :]]
 
+    def _write_range(self, parent: Folder, name: str, part: FileRange, data: RangeData) -> None:
+        if data.is_gone:
+            self._gone.add(part.path)
+        new = self._new.pop(part.path, None)
+        fd = os.open(name, _CREATE, 0o600, dir_fd=parent.fd) if new else parent.file(name, os.O_WRONLY)
+        try:
+            end = 0
+            for offset, block in data.blocks:
+                files.write_at(fd, block, offset)
+                end = offset + len(block)
+            if new and end != new.size:
+                os.ftruncate(fd, new.size)
+            if new and data.length >= new.size and files.set_plain_metadata(fd, new):
+                self._complete.add(part.path)
+        finally:
+            os.close(fd)
+
     def finish(self, entries: Sequence[FileEntry], *, is_final: bool) -> None:
         """Set the metadata of what `prepare` has returned. Raises: ValueError, if a final pass has missed a file."""
         gone, self._gone = self._gone, set()
@@ -287,29 +343,34 @@ class Mirror:
             raise ValueError(
                 f"{files.shown(min(gone))} has changed although all tasks had stopped; another program uses the volume"
             )
-        for entry in entries:
-            with files.parent_of(self._root, entry.path) as (parent, name):
-                files.set_metadata(parent, name, entry)
-            if entry.ctime_ns < self._settled_ns and entry.path not in gone:
-                self._index.execute(
-                    "UPDATE files SET version = ? WHERE path = ?", (_version(entry), b"/".join(entry.path))
-                )
+        with files.Parents(self._root) as parents:
+            for entry in entries:
+                if entry.path not in self._complete:
+                    files.set_metadata(*parents.of(entry.path), entry)
+        settled = (each for each in entries if each.ctime_ns < self._settled_ns and each.path not in gone)
+        self._index.executemany(
+            "UPDATE files SET version = ? WHERE path = ?",
+            [(_version(each), b"/".join(each.path)) for each in settled],
+        )
 
     def end(self, *, is_final: bool) -> None:
         """Remove what the source no longer has, and flush. Directories stay private until the final pass."""
-        self._index.execute("DELETE FROM files WHERE pass != ?", (self._pass,))
+        vanished = self._index.execute("DELETE FROM files WHERE pass != ?", (self._pass,)).rowcount
         for key, data in self._index.execute(
             "SELECT path, directory FROM files WHERE directory NOT NULL ORDER BY path DESC"
         ):
             entry = decode(data, FileEntry)
             with files.parent_of(self._root, entry.path) as (parent, name), parent.folder(name) as folder:
-                for inner in folder.names():
-                    path = (key + b"/" + os.fsencode(inner)).lstrip(b"/")
-                    if not self._index.execute("SELECT 1 FROM files WHERE path = ?", (path,)).fetchone():
-                        folder.remove(inner)
+                if vanished or not self._began_empty:
+                    self._remove_unlisted(folder, key)
                 if is_final:
                     files.set_metadata(parent, name, entry)
         mounts.sync(self._root)
+
+    def _remove_unlisted(self, folder: Folder, key: bytes) -> None:
+        names = {(key + b"/" + os.fsencode(name)).lstrip(b"/"): name for name in folder.names()}
+        for path in names.keys() - self._versions(list(names)).keys():
+            folder.remove(names[path])
 
 
 def _version(entry: FileEntry) -> str:

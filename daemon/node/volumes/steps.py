@@ -63,6 +63,7 @@ class Steps:
         self._volumes = volumes
         self._backups = Backups(site, volumes, record.operation, self._progress)
         self._mirror: Mirror | None = None
+        self._has_copied = False
         self._report: api.StepReport
 
     async def perform(self, step: Step) -> None:
@@ -151,7 +152,9 @@ class Steps:
     # ---- moves ----
 
     async def _copy(self, path: str, index: int, *, is_final: bool) -> None:
-        mirror = self._mirror = self._mirror or await in_thread(Mirror, path)
+        mirror = self._mirror or await in_thread(Mirror, path)
+        # the index of an interrupted pass may be incomplete
+        self._mirror = None
         request = api.FetchFilesRequest(
             node_id=self._report.node_id,
             secret_id=self._report.secret_id,
@@ -165,18 +168,36 @@ class Steps:
         now_s = asyncio.get_running_loop().time
         for _ in range(1 if is_final else _PASSES_MAX):
             began_s = now_s()
+            self._has_copied = False
             page = await self._page(request, api.FileQuery(surveys=not is_final))
             await in_thread(mirror.begin, page)
             self._progress(0, page.total_bytes)
             while page.entries:
-                wanted = await in_thread(mirror.prepare, page.entries)
-                self._advance(sum(each.size for each in page.entries) - sum(each.size for each in wanted))
-                await self._fill(mirror, request, batches(wanted))
-                await in_thread(mirror.finish, wanted, is_final=is_final)
-                page = await self._page(request, api.FileQuery(after=page.entries[-1].path))
+                page = await self._take(mirror, request, page, is_final=is_final)
             await in_thread(mirror.end, is_final=is_final)
-            if now_s() - began_s < _SHORT_PASS_S:
-                return
+            # a pass that only lists is as short as any can be
+            if now_s() - began_s < _SHORT_PASS_S or not self._has_copied:
+                break
+        self._mirror = mirror
+
+    async def _take(
+        self, mirror: Mirror, request: api.FetchFilesRequest, page: api.FilePage, *, is_final: bool
+    ) -> api.FilePage:
+        """Copy the entries of a page, while the source lists the next. Returns that."""
+        following = []
+
+        async def list_next() -> None:
+            following.append(await self._page(request, api.FileQuery(after=page.entries[-1].path)))
+
+        async def copy() -> None:
+            wanted = await in_thread(mirror.prepare, page.entries)
+            self._advance(sum(each.size for each in page.entries) - sum(each.size for each in wanted))
+            self._has_copied |= any(each.size for each in wanted)
+            await self._fill(mirror, request, batches(wanted))
+            await in_thread(mirror.finish, wanted, is_final=is_final)
+
+        await all_or_cancel([list_next(), copy()])
+        return following[0]
 
     async def _fill(
         self, mirror: Mirror, request: api.FetchFilesRequest, waiting: Iterator[list[api.FileRange]]
