@@ -19,7 +19,7 @@ from tests.chaos.programs import Failure
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.runner import Run
 from tests.chaos.sandbox import PATH, sandboxed
-from tests.support import known_failures
+from tests.support import known_failures, s3
 
 _PROGRAMS = (
     "systemctl dbus-daemon dockerd docker runc busybox ip iptables nft mkfs.ext4 curl openssl restic"
@@ -29,12 +29,14 @@ _PROGRAMS = (
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="make chaos", usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [OUT=DIR]"
+        prog="make chaos",
+        usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [OUT=DIR]",
     )
     parser.add_argument("--round", default="")
     parser.add_argument("--minutes", type=float)
     parser.add_argument("--seed", type=int)
     parser.add_argument("--encamp")
+    parser.add_argument("--s3", action="store_true")
     parser.add_argument("--out", type=lambda text: Path(text).absolute())
     parser.add_argument("--cache", type=Path, required=True)
     options = parser.parse_args()
@@ -48,6 +50,8 @@ def main() -> int:
         own = str(Path(sys.executable).with_name("encamp"))
         judged = installation.find(options.encamp or own, options.cache)
         run = Run(judged, options.known, is_checkout=not options.encamp, out=options.out)
+        if options.s3:
+            run.s3_program = s3.install(options.cache)
         return sandboxed(partial(run.play_all, rounds))
     except (Failure, ValueError, OSError) as error:
         parser.error(str(error))
@@ -61,7 +65,7 @@ def _choose_rounds(options: argparse.Namespace) -> Iterable[Round]:
     if not options.round:
         seed = random.randrange(1_000_000) if options.seed is None else options.seed
         print(f"random rounds of SEED={seed}")
-        return _for_minutes(random_rounds(seed), options.minutes or 10)
+        return _for_minutes(random_rounds(seed, with_backups=options.s3), options.minutes or 10)
     if options.seed is not None:
         raise ValueError("SEED chooses random rounds: give either SEED or ROUND")
     groups = {"all": list(ACTIONS), "known": list(dict.fromkeys(entry.round for entry in options.known))}

@@ -18,6 +18,7 @@ from tests.chaos.cluster import VOLUMES, Cluster, postgres_programs
 from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
 from tests.chaos.programs import Failure, retry, run
 from tests.chaos.sandbox import WORK
+from tests.support import s3
 
 
 def rows(cluster: Cluster) -> None:
@@ -102,6 +103,7 @@ def _restore(cluster: Cluster, volume: str, began: datetime, target: Path) -> No
         "--repo",
         location,
         stdin=repository["Password"],
+        prefix=("env", *s3.ASSIGNMENTS),
     )
     snapshots = json.loads(restic("snapshots", "--json"))
     if not any(datetime.fromisoformat(snapshot["time"]) >= began for snapshot in snapshots):

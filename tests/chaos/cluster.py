@@ -22,6 +22,7 @@ from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
 from tests.chaos.timeline import JOBS, Step, Timeline
+from tests.support import s3
 from tests.support.images import busybox_tar
 
 #: a part of the command line of each service's main process.
@@ -62,6 +63,14 @@ class Cluster:
         self.command = installation.command
         self._cleanup = cleanup
 
+    def use_s3(self, program: Path) -> None:
+        """Before the setup: keep the backups on an S3 server in the public network."""
+        repository = self._cleanup.enter_context(s3.serving(program, self.share / "s3", network.OUTSIDE))
+        target = self.share / "offsite.backup-target.hcl"
+        target.write_text(
+            target.read_text().replace("/mnt/share/backups", repository) + 'secrets = "backup/s3"\n'
+        )
+
     # ---- the production guide ----
 
     def set_up(self) -> None:
@@ -74,6 +83,7 @@ class Cluster:
             " -directory-ca acme.pem"
         )
         self.encamp("notifier apply ops.notifier.hcl")
+        self.encamp(f"var put backup/s3 {' '.join(s3.ASSIGNMENTS)}")
         self.encamp("backup-target apply offsite.backup-target.hcl")
         self.encamp("var put -job db -job shop shop/db password=secret")
         self.encamp("var put -job worker worker/queue key=secret")

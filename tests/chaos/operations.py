@@ -232,14 +232,18 @@ def move(cluster: Cluster) -> None:
     _wait_for_orders(cluster)
 
 
+def _volumes_of_db(cluster: Cluster) -> tuple[str, ...]:
+    """The arguments of the commands that cover them all. Version 0.4 takes one volume at a time."""
+    return ("-job db",) if "-job" in cluster.encamp("volume backup -help") else VOLUMES
+
+
 def backup(cluster: Cluster) -> None:
     began = datetime.now(UTC)
     acknowledged = set(cluster.clients.orders)
-    for volume in VOLUMES:
+    for volumes in _volumes_of_db(cluster):
         with cluster.operation("backup", interrupts=("db",)):
-            cluster.encamp(f"volume backup {volume}")
-        if not _wait_for_orders(cluster):
-            return
+            cluster.encamp(f"volume backup {volumes}")
+        _wait_for_orders(cluster)
     audits.backup(cluster, began, acknowledged)
 
 
@@ -265,14 +269,14 @@ def restore(cluster: Cluster) -> None:
     with _database_stopped(cluster, "cold-backup"):
         began = datetime.now(UTC)
         acknowledged = set(cluster.clients.orders)
-        for volume in VOLUMES:
-            cluster.encamp(f"volume backup {volume}")
+        for volumes in _volumes_of_db(cluster):
+            cluster.encamp(f"volume backup {volumes}")
     audits.backup(cluster, began, acknowledged)
     with _database_stopped(cluster, "restore"):
         cluster.clients.undone_orders |= cluster.clients.orders - acknowledged
         cluster.clients.orders &= acknowledged
-        for volume in VOLUMES:
-            cluster.insist(f"volume restore {volume}")
+        for volumes in _volumes_of_db(cluster):
+            cluster.insist(f"volume restore {volumes}")
 
 
 # ---- the Compose project ----

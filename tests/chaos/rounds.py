@@ -97,13 +97,20 @@ def _can_overlap(first: str, second: str) -> bool:
     return ACTIONS[first].owns.isdisjoint(ACTIONS[second].owns)
 
 
-def random_rounds(seed: int) -> Iterator[Round]:
-    """Half of them begin with an operation, and four in ten have an operation beside the first action."""
+def random_rounds(seed: int, *, with_backups: bool = False) -> Iterator[Round]:
+    """Half of them begin with an operation, and four in ten have an operation beside the first action.
+
+    `with_backups`: a backup runs before each of them, and beside each that allows it.
+    """
     source = random.Random(seed)
     while True:
         kind = source.choice([OPERATIONS, OPERATIONS, FAULTS, SIGNALS])
         actions = [source.choice(list(kind))]
         if source.random() < 0.4:
             actions.append(source.choice([name for name in OPERATIONS if _can_overlap(actions[0], name)]))
+        if with_backups:
+            yield Round(("backup",))
+            if all(_can_overlap(name, "backup") for name in actions):
+                actions.append("backup")
         source.shuffle(actions)
         yield Round(tuple(actions), source.choice(TARGETS))

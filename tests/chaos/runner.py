@@ -27,6 +27,8 @@ class Run:
     #: the known failures describe this checkout; another version need not have them.
     is_checkout: bool
     out: Path | None
+    #: None: the backups go to the network share.
+    s3_program: Path | None = None
     _results: list[Result] = field(default_factory=list)
     _cluster: Cluster | None = None
 
@@ -56,6 +58,8 @@ class Run:
         print(f"{_clock()} setting up a cluster with {self.installation.command}")
         self._cluster = Cluster(self.installation, cgroup, cleanup)
         cleanup.callback(self._leave_cluster)
+        if self.s3_program is not None:
+            self._cluster.use_s3(self.s3_program)
         self._cluster.set_up()
 
     def _play(self, round_: Round) -> bool:

@@ -141,6 +141,8 @@ def restore(session: Session, /, volume: str, job: str, lost: bool, detach: bool
         _restore_lost(session, begin, detach=detach)
         return
     if job:
+        if wishes["force"]:
+            _await_verdicts(session, session.namespace)
         volumes = _with_snapshot(session, _of_job(session, job), wishes["snapshot"])
         _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
         return
@@ -203,15 +205,20 @@ def _in_turn(
         raise Conflict("\n".join(failures))
 
 
-def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
+def _await_verdicts(session: Session, namespace: str) -> None:
+    """The nodes of a restored state count as ready until their heartbeats are overdue."""
     until_s = time.monotonic() + _UNHEARD_S
     with session.console.patience("the silent nodes to return, or to be marked as down"):
-        while any(each.is_unheard for each in _summaries(session, "*")):
+        while any(each.is_unheard for each in _summaries(session, namespace)):
             if time.monotonic() > until_s:
                 raise Conflict(
                     "some nodes are neither back nor down; see `encamp node status`, and try again"
                 )
             time.sleep(1)
+
+
+def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
+    _await_verdicts(session, "*")
     volumes = [each.volume for each in _summaries(session, "*") if each.is_lost]
     if not volumes:
         session.console.line("No volume is on a node that is down or gone.")

@@ -15,7 +15,7 @@ from daemon.jobspec.validate import errors
 from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
-from daemon.model.node import VOLUME_PROBLEM
+from daemon.model.node import VOLUME_PROBLEM, Node
 from daemon.model.volume import DELETING, READY, UNAVAILABLE, Adoption, DynamicVolume, settled
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -161,6 +161,14 @@ class VolumeEndpoints:
             index=found.index, summaries=summaries, next_token=found.next_token
         )
 
+    def _is_unheard(self, node: Node) -> bool:
+        try:
+            heartbeats = self._leader().nodes.heartbeats
+        except NotLeader:
+            return True
+        # a node that is no longer watched is about to be marked as down
+        return node.id in heartbeats.unconfirmed or node.id not in heartbeats
+
     def _summary(self, volume: DynamicVolume) -> api.VolumeSummary:
         state = self._context.state
         node = state.node(volume.node_id)
@@ -173,9 +181,7 @@ class VolumeEndpoints:
             volume=volume,
             node_name=node.name if node else "",
             is_lost=node is None or node.lost,
-            is_unheard=node is not None
-            and not node.lost
-            and (node.is_absent or node.id in state.unheard_nodes),
+            is_unheard=node is not None and not node.lost and self._is_unheard(node),
             jobs=tuple(sorted(jobs)),
             writers=tuple(sorted(writers)),
         )

@@ -28,6 +28,8 @@ class Heartbeats:
         self._left: dict[str, float] = {}
         #: the same for nodes that have not been heard since an outage: when their grace ends.
         self._awaited: dict[str, float] = {}
+        #: the nodes that this leader knows only from the state so far.
+        self.unconfirmed: set[str] = set()
         self._credit_s = 0.0
         self._started_s = 0.0
 
@@ -52,6 +54,7 @@ class Heartbeats:
         known = dict.fromkeys(node_ids, now_s + grace_s)
         self._seen, self._awaited = ({}, known) if grace_s else (known, {})
         self._left = {}
+        self.unconfirmed = set(known)
         self._started_s = now_s
         self.credit(self.interval_s - self._beat_s)
 
@@ -70,6 +73,7 @@ class Heartbeats:
 
     def forget(self, node_id: str) -> None:
         """Stop watching a node: it is down or gone."""
+        self.unconfirmed.discard(node_id)
         self._seen.pop(node_id, None)
         self._left.pop(node_id, None)
         self._awaited.pop(node_id, None)

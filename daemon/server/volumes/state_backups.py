@@ -2,7 +2,8 @@
 
 Theory: the repository has a random password, like that of a volume, and one more for each cluster key in use. So the
 cluster key alone opens it, and a rotation can add the new key even after the old one is gone. A snapshot is also taken
-when a password or a root key is new, because a recovery needs those.
+when a password or a root key is new, and after the first backup of a volume, because a recovery needs those, and the
+volume's job.
 """
 
 from __future__ import annotations
@@ -51,6 +52,8 @@ class StateBackups(Controller):
         self._encrypter = encrypter
         #: target -> the index of the last attempt, and when the next one is due.
         self._tried: dict[str, tuple[int, float]] = {}
+        #: repository -> the index at which this leader has first seen it with snapshots.
+        self._filled: dict[str, int] = {}
 
     def observe(self, changes: Changes) -> None:
         """Wake for targets and, while one takes snapshots, for keys and passwords."""
@@ -66,6 +69,9 @@ class StateBackups(Controller):
             return None
         targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
         self._tried = {each.name: self._tried.get(each.name, (0, 0.0)) for each in targets}
+        for row in state.volumes.repositories.values():
+            if row.volume_id and row.snapshots:
+                self._filled.setdefault(row.key, row.modify_index)
         for target in targets:
             row = await self._repositories.ensure(
                 BackupRepository(target=target.name, folder=state_folder(context.region))
@@ -75,6 +81,7 @@ class StateBackups(Controller):
                 target.modify_index,
                 credentials.modify_index if credentials else 0,
                 state.variables.root_keys_index,
+                *self._filled.values(),
                 *(each.create_index for each in state.volumes.repositories.values()),
             )
             index, due_s = self._tried[target.name]

@@ -188,11 +188,13 @@ def test_rows_survive_a_restart_an_update_a_reboot_a_move_and_a_drain(place):
         assert "moved to node" in site.type("node", "drain", "-enable", "-move-volumes", other.name)
         site.check()
         assert site.home() is not other
-        current = site.volume().host_path
+        current, started = site.volume().host_path, site.sql("select pg_postmaster_start_time()")
         site.type("operator", "snapshot", "restore", "-yes", str(place / "before.snap"))
-        site.wait("the outdated copy to be refused", lambda: "outdated" in site.volume().state_description)
-        site.wait("the database to stop", lambda: site.sql("select 1") is None)
-        assert Path(current, "data/PG_VERSION").exists()
+        site.wait(
+            "a new allocation", lambda: site.sql("select pg_postmaster_start_time()") not in (None, started)
+        )
+        site.check()
+        assert site.volume().host_path == current
 
 
 @pytest.mark.long
@@ -260,20 +262,8 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
         )
         site.power_off(site.home())
     with running(place / "new", "127.0.140", nodes=1, keys=site.cluster.keys) as new:
-
-        def ready():
-            return [
-                each["ID"]
-                for each in json.loads(new.type("node", "status", "-json"))
-                if each["Status"] == "ready"
-            ]
-
-        own = new.wait("the new node", ready)
         new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
-        new.wait("the old node to be down", lambda: new.volume().state == "unavailable")
-        # a node of the snapshot is ready until its heartbeat is overdue, and the new one must register again
-        new.wait("only the new node", lambda: ready() == own)
-        new.type("volume", "restore", "-force", "pg")
+        new.type("volume", "restore", "-lost", "-force")
         assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
 
 

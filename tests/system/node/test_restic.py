@@ -1,11 +1,16 @@
 """What restic sees of a volume, and who can open the servers' repository."""
 
+import mmap
+import os
 import shutil
 import subprocess
+import time
 
 import pytest
 
 from daemon.model.backup import RepositoryAccess
+from daemon.model.snapshots import OWN_SCHEDULE, BackupWriter
+from daemon.node.volumes import directories
 from daemon.restic import client
 from daemon.restic.client import Restic, ResticError, WrongPassword
 from plugins.python_command import python_command
@@ -39,6 +44,60 @@ async def test_after_a_rotation_only_the_new_key_opens_the_repository(tmp_path):
     assert await own.prepare() and not await own.prepare()
     for password, other in (("old", old), ("new", new)):
         await own.set_other_passwords([password])
-        assert await other.snapshots() == {}
+        assert await other.snapshots() == []
     with pytest.raises(WrongPassword):
         await old.snapshots()
+
+
+def ignore(*_):
+    pass
+
+
+@pytest.fixture
+async def restic(tmp_path):
+    """An empty repository beside a volume with one file."""
+    if not shutil.which("restic"):
+        pytest.skip("needs restic")
+    (tmp_path / "volume").mkdir()
+    (tmp_path / "volume/file").write_text("old")
+    restic = Restic(RepositoryAccess(location=f"{tmp_path}/r", password="p"))
+    await restic.prepare()
+    return restic
+
+
+async def test_a_write_to_a_mapped_page_after_the_first_pass_is_in_the_backup(restic, tmp_path):
+    volume, began_ns = str(tmp_path / "volume"), time.time_ns() - 10**9
+    with (tmp_path / "volume/file").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:] = b"one"
+        first_pass = await restic.upload(volume, "", "p", ignore)
+        directories.mark_for_reading(volume, began_ns)
+        mapped[:] = b"two"
+    stored = await restic.back_up(volume, first_pass, (), ignore)
+    assert [each.id for each in await restic.snapshots()] == [stored.id]
+    await restic.restore("latest", str(tmp_path / "restored"), ignore)
+    assert (tmp_path / "restored/volume/file").read_text() == "two"
+
+
+@pytest.mark.long
+async def test_snapshots_without_tags_belong_to_the_cluster_that_was_upgraded(restic, tmp_path):
+    upgraded, copy = BackupWriter(id="p"), BackupWriter(id="c", predecessors=("p",))
+    ids = []
+    for writer in (None, copy, upgraded, copy):
+        tags = (*writer.tags("t"), OWN_SCHEDULE) if writer else ()
+        ids.append((await restic.back_up(str(tmp_path / "volume"), "", tags, ignore)).id)
+    for writer, removed in ((copy, ids[1]), (upgraded, ids[0])):
+        await restic.prune({"last": 1}, writer.removable("t", await restic.snapshots()))
+        ids.remove(removed)
+        assert [each.id for each in await restic.snapshots()] == ids
+
+
+@pytest.mark.long
+async def test_only_reading_the_data_finds_a_changed_byte(restic, tmp_path):
+    (tmp_path / "volume/file").write_bytes(os.urandom(100_000))
+    await restic.back_up(str(tmp_path / "volume"), "", (), ignore)
+    pack = max(tmp_path.glob("r/data/*/*"), key=os.path.getsize)
+    pack.chmod(0o600)
+    pack.write_bytes(bytes(100) + pack.read_bytes()[100:])
+    await restic.check()
+    with pytest.raises(ResticError, match="repair"):
+        await restic.check([f"{int(pack.name[:2], 16) % 30 + 1}/30"])

@@ -1,0 +1,240 @@
+"""Backups with real restic: rehearsals, disasters, missing disks and restored states, as the manual describes them."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.disks import disk
+from tests.system.agents.test_database import running
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(900),
+    pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"),
+]
+#: each start appends a line to both volumes.
+JOB = """
+job "db" {
+  group "db" {
+    volume "pg" { source = "pg" }
+    volume "wal" {
+      source = "wal"
+      mount_options { mount_flags = ["noexec"] }
+    }
+    update { min_healthy_time = "0s" }
+    task "db" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args = ["-c", "date +%N | tee -a pg/starts wal/starts; exec sleep 9999"]
+      }
+      volume_mount {
+        volume = "pg"
+        destination = "/pg"
+      }
+      volume_mount {
+        volume = "wal"
+        destination = "/wal"
+      }
+    }
+  }
+}
+"""
+BLOCK = 'backup {\ntarget = "nas"\nstop_tasks = true\nkeep = { last = 1 }\n}'
+
+
+@pytest.fixture
+def place():
+    with tempfile.TemporaryDirectory() as name:
+        Path(name, "backups").mkdir()
+        yield Path(name)
+
+
+def status(site, name):
+    return json.loads(site.type("volume", "status", "-json", name))
+
+
+def folder(site, name):
+    return Path(status(site, name)["HostPath"])
+
+
+def create(site, name, *options, more=BLOCK, fails=""):
+    return site.type("volume", "create", *options, text=f'name = "{name}"\n{more}', fails=fails)
+
+
+def stderr_of(site, *words):
+    done = site.cluster.run(*words, timeout_s=180)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def stored(site, name="pg"):
+    """The ids of the snapshots, by plain restic."""
+    access = json.loads(site.type("volume", "backups", "-password", "-json", name))[-1]
+    words = ["restic", "--no-cache", "--no-lock", "--json", "-r", access["Repository"], "snapshots"]
+    listed = subprocess.check_output(words, env=os.environ | {"RESTIC_PASSWORD": access["Password"]})
+    return {each["short_id"] for each in json.loads(listed)}
+
+
+def await_starts(site, count):
+    files = [folder(site, name) / "starts" for name in ("pg", "wal")]
+    site.wait(
+        "the start", lambda: all(each.exists() and len(each.read_text().split()) >= count for each in files)
+    )
+    assert files[0].read_text() == files[1].read_text()
+    assert len(files[0].read_text().split()) == count
+
+
+def deploy(site, target=""):
+    site.target(site.backups, target)
+    create(site, "pg")
+    create(site, "wal")
+    site.type("job", "run", text=JOB)
+    await_starts(site, 1)
+    (folder(site, "pg") / "rows").write_text("real")
+    site.type("volume", "backup", "-job", "db")
+    await_starts(site, 2)
+
+
+def test_the_volumes_of_a_job_are_backed_up_in_one_pause_and_restored_in_one_switch(place):
+    with running(place / "c", "127.0.171", nodes=1) as site:
+        deploy(site)
+        assert len(stored(site)) == 1
+        assert re.search(r"14 B +2 +\w{8} \(this one\) +offline", site.type("volume", "backups", "pg"))
+        (folder(site, "pg") / "rows").write_text("wrong")
+        site.type("volume", "restore", "-job", "db")
+        await_starts(site, 2)
+        assert (folder(site, "pg") / "rows").read_text() == "real"
+        assert len(json.loads(site.type("job", "allocs", "-json", "db"))) == 1
+
+
+@pytest.mark.long
+def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(place):
+    state = str(place / "state.snap")
+
+    def files():
+        return {path: path.stat().st_mtime_ns for path in place.glob("backups/default.*/**/*")}
+
+    with running(place / "production", "127.0.172", nodes=1) as production:
+        keys = production.cluster.keys
+        fetch = ("operator", "snapshot", "fetch", "-cluster-key", str(keys / "cluster.key"))
+        deploy(production, 'snapshot_interval = "1h"')
+        real = stored(production)
+        (cluster_id,) = re.findall(r"(\w+) \(this one\)", production.type("volume", "backups", "pg"))
+
+        def has_job():
+            production.type(*fetch, str(place / "backups"), state)
+            return "jobs" in production.type("operator", "snapshot", "inspect", state)
+
+        production.wait("a stored state with the job", has_job)
+        production.type("operator", "snapshot", "restore", "-yes", "-rehearsal", state, fails="spare machine")
+        before = files()
+        with running(place / "rehearsal", "127.0.173", nodes=1, keys=keys) as copy:
+            copy.type("operator", "snapshot", "restore", "-yes", "-rehearsal", state)
+            copy.type("volume", "restore", "-lost", "-force")
+            copy.type("volume", "backup", "pg", fails="rehearsal")
+            copy.type("backup-target", "take-over", "nas", fails="rehearsal")
+            await_starts(copy, 1)
+            copy.type("job", "start", "db")
+            await_starts(copy, 2)
+        assert files() == before
+        # it would ask for a choice if the rehearsal had stored its state
+        assert has_job()
+        with running(place / "careless", "127.0.174", nodes=1, keys=keys) as copy:
+            copy.type("operator", "snapshot", "restore", "-yes", state)
+            copy.type("volume", "restore", "-lost", "-force")
+            (folder(copy, "pg") / "rows").write_text("test")
+            copy.type("volume", "backup", "pg")
+        foreign = stored(production) - real
+        assert len(foreign) == 1 and real < stored(production)
+        production.type("volume", "restore", "pg", fails="-cluster")
+    with running(place / "new", "127.0.175", nodes=1, keys=keys) as new:
+        new.type(*fetch, str(place / "backups"), state, fails=cluster_id)
+        new.type(*fetch, "-cluster", cluster_id, str(place / "backups"), state)
+        new.type("operator", "snapshot", "restore", "-yes", state)
+        new.type("backup-target", "take-over", "nas")
+        new.type("volume", "restore", "-lost", "-force")
+        await_starts(new, 2)
+        assert (folder(new, "pg") / "rows").read_text() == "real"
+        new.type("volume", "backup", "pg")
+        assert foreign < stored(new) and real.isdisjoint(stored(new))
+        new.type(*fetch, str(place / "backups"), state)
+
+
+@pytest.mark.long
+def test_another_directory_needs_accepting_and_its_small_snapshot_displaces_none(place):
+    with running(place / "c", "127.0.176", nodes=1) as site:
+        site.target(site.backups)
+        create(site, "pg")
+        path = folder(site, "pg")
+        (path / "rows").write_bytes(os.urandom(100_000))
+        site.type("volume", "backup", "pg")
+        (good,) = stored(site)
+        path.rename(place / "unmounted")
+        with disk(path, 8):
+            (path / "rows").write_text("new")
+            site.type("volume", "backup", "pg", fails="not the directory")
+            site.wait("the node's report", lambda: status(site, "pg")["State"] == "unavailable")
+            site.type("volume", "accept", "pg")
+            for _ in range(2):
+                assert "far smaller" in stderr_of(site, "volume", "backup", "pg")
+            assert good in stored(site)
+            site.type("volume", "restore", "pg", fails=good)
+            site.type("volume", "confirm", "pg")
+            assert good in site.type("volume", "backup", "pg")
+            assert len(stored(site)) == 1
+
+
+@pytest.mark.long
+def test_a_volume_is_ready_only_when_it_is_filled_and_fits(place):
+    with running(place / "c", "127.0.177", nodes=1) as site:
+        (node,) = site.cluster.nodes.values()
+        with disk(node.place / "data/host_volumes", 32):
+            site.target(site.backups)
+            create(site, "pg")
+            (folder(site, "pg") / "rows").write_bytes(b"x" * (16 << 20))
+            site.type("volume", "backup", "pg")
+            (snapshot,) = stored(site)
+            site.type("volume", "restore", "pg", fails="free some space")
+            site.type("volume", "delete", "pg")
+            create(site, "pg", "-snapshot", snapshot)
+            assert (folder(site, "pg") / "rows").stat().st_size == 16 << 20
+
+            (place / "wal.tar").write_text("no archive")
+            create(site, "wal", "-archive", str(place / "wal.tar"), fails="stays unfilled")
+            site.type("job", "run", "-detach", text=JOB)
+            site.wait("the reason", lambda: "not ready" in site.cluster.run("job", "why", "db").stdout)
+            site.type("volume", "accept", "wal")
+            await_starts(site, 1)
+
+
+@pytest.mark.long
+def test_nodes_tell_a_new_cluster_of_the_volumes_that_its_state_lacks(place):
+    state = str(place / "state.snap")
+    with running(place / "c", "127.0.178", nodes=2) as site:
+        create(site, "pg", more="")
+        site.type("operator", "snapshot", "save", state)
+        for _ in range(3):
+            site.type("volume", "move", "pg")
+        create(site, "later", more="")
+        paths = {name: str(folder(site, name)) for name in ("pg", "later")}
+        (server,) = site.cluster.servers.values()
+        server.kill()
+        shutil.rmtree(server.place / "data")
+        server.start()
+        site.type("operator", "snapshot", "restore", "-yes", state)
+
+        def ready():
+            listed = json.loads(site.type("volume", "list", "-json"))
+            return {each["Name"]: each["HostPath"] for each in listed if each["State"] == "ready"}
+
+        site.wait("the volumes", lambda: ready() == paths)
+        site.type("volume", "delete", "-force", "later")
+        site.type("volume", "move", "pg")
+        assert list(ready()) == ["pg"]
