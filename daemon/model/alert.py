@@ -99,6 +99,13 @@ class Silence(Wire, frozen=True, kw_only=True):
         words = [f"{name}={shlex.quote(value)}" for name, value in selectors.items() if value]
         return " ".join(words if words and self.pattern == "*" else [*words, self.pattern])
 
+    def is_for_namespace(self, name: str) -> bool:
+        """Whether it selects the namespace, or its pattern has the name where ids have their namespace."""
+        if self.namespace or self.node:
+            return self.namespace == name
+        kinds = ("*", "job", "deployment", "launch", "cluster/backup", "cluster/volume")
+        return any(f"{self.pattern}/".startswith(f"{kind}/{name}/") for kind in kinds)
+
     def covers(self, alert: Alert) -> bool:
         """The pattern must name the alert, or a path above it. Only `*` is a wildcard."""
         selectors = (self.namespace, alert.namespace), (self.job_id, alert.job_id), (self.node, alert.machine)

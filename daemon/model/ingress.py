@@ -50,11 +50,18 @@ class HostCertificate(Wire, frozen=True, kw_only=True):
     id: str
     chain: str = ""
     secret: Sealed | None = None
-    #: the URL of the directory, or the id of the root.
+    #: the URL of the directory, the id of the root, or the path of the variable, which older leaders leave out.
     issuer: str = ""
     issued_ns: int = 0
     expires_ns: int = 0
     attempts: Attempts = Attempts()
+
+    @property
+    def namespace(self) -> str:
+        """That of the variable of which it is a copy, or "". The id for the web UI names no namespace."""
+        if not self.id.startswith("variable/"):
+            return ""
+        return self.id.split("/")[1] or "default"
 
     @property
     def renew_ns(self) -> int:

@@ -112,6 +112,13 @@ class PoolSchedulerConfig(Wire, frozen=True, kw_only=True):
         )
 
 
+class DeletedNamespace(Wire, frozen=True, kw_only=True):
+    """When a namespace was deleted. The history that nodes have under its name up to then is hidden."""
+
+    name: str
+    day_ns: int
+
+
 class NodePool(Wire, frozen=True, kw_only=True):
     """A set of nodes that jobs select by name."""
 

@@ -42,7 +42,7 @@ from daemon.model.rebalance import AutoRebalance, Rebalance
 from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.model.scopes import Namespace, NodePool
+from daemon.model.scopes import DeletedNamespace, Namespace, NodePool
 from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.snapshots import BackupWriter
@@ -184,6 +184,8 @@ class Tables:
         self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
         self.copied_from = table("copied_from", AuthorityRecord, lambda row: "", "cluster", _FEW)
         self.namespaces = of(NAMESPACES, Namespace)
+        self.deleted_namespaces = table(
+            "deleted_namespaces", DeletedNamespace, lambda row: row.name, "settings", _FEW)
         self.node_pools = of(NODE_POOLS, NodePool)
         self.quotas = of(QUOTAS, StoredQuota)
         self.quota_usage = table("quota_usage", QuotaUsed, lambda row: row.name, "quota_usage", _FEW)

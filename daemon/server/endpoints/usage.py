@@ -103,9 +103,12 @@ class UsageEndpoints:
         """The sum over the ingress nodes. Raises: InvalidInput."""
         state, routes = self._context.state, self._leader().routes
         since, until, now = self._times(request.period or DAY_S, 0)
-        window, ui = Window.of(since, until, now), state.routes.settings.ui
+        ui = state.routes.settings.ui
         is_ui = ui is not None and ui.id == request.route and call.rights.has("operator:read")
         namespace = "" if is_ui else namespace_of(request.namespace)
+        deleted = state.table("deleted_namespaces").get(namespace)
+        hidden_until = deleted.day_ns // NS_PER_S if deleted else 0
+        window = Window.of(max(since, hidden_until), until, now)
         asked = api.ReadUsageRequest(id="", namespace=namespace, job_id=route_series(request.route))
         nodes = [each.id for each, _ in routes.nodes() if routes.is_approved(each)]
         found, missing = await self._gather(nodes, replace(asked, **window._asdict()), call)
@@ -121,6 +124,8 @@ class UsageEndpoints:
             )
         points = []
         for time, bucket in sorted(found.tasks[0].buckets.items()) if found.tasks else ():
+            if time <= hidden_until:
+                continue
             each, seconds = Requests(*bucket[: len(Requests._fields)]), max(3, min(window.step, now - time))
             points.append(
                 RoutePoint(

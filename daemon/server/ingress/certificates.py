@@ -1,7 +1,8 @@
 """Gets and renews the certificates of routes: from the cluster's authority, and by ACME.
 
 Theory: an order is recorded before it is placed, so neither a crash nor a series of elections can exceed the rate
-limits of the authority. A certificate that no route uses stays until it expires, for a job that comes back.
+limits of the authority. A certificate that no route uses stays until it expires, for a job that comes back. The copy
+of a variable's certificate is also removed when the variable is purged.
 """
 
 from __future__ import annotations
@@ -62,6 +63,10 @@ def _must_sign(row: HostCertificate | None, root_id: str, now_ns: int) -> bool:
     return is_from_future or due_ns(row, root_id) <= now_ns
 
 
+def _is_copy(row: HostCertificate | None, path: str, chain: str) -> bool:
+    return row is not None and row.issuer == path and row.chain == chain
+
+
 def _wait_ns(failures: int, first_s: int, longest_s: int) -> int:
     return min(longest_s, first_s << min(failures, 20)) * NS_PER_S
 
@@ -109,12 +114,12 @@ class CertificateController(Controller):
         unused = (each for each in rows.values() if each.id not in own and each.id not in ordered)
         deleted = sorted(each.id for each in unused if max(each.expires_ns, each.attempts.next_ns) < now_ns)
         copies = tuple(
-            self._row(each.copy_id, each.pair.chain, each.pair.key, "", each.expires_ns)
+            self._row(each.copy_id, each.pair.chain, each.pair.key, each.source, each.expires_ns)
             for each in served.values()
             if each.copy_id
             and each.pair
             and each.expires_ns > now_ns
-            and getattr(rows.get(each.copy_id), "chain", "") != each.pair.chain
+            and not _is_copy(rows.get(each.copy_id), each.source, each.pair.chain)
         )
         if due or deleted or copies:
             issued = tuple(self._sign(id_, own[id_], roots[own[id_]]) for id_ in due[:_BATCH])

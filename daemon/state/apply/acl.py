@@ -26,6 +26,14 @@ def apply_policy(draft: Draft, command: PolicyPut) -> None:
     draft.upsert(draft.tables.policies, command.policy)
 
 
+def detach_policies(draft: Draft, namespace: str) -> None:
+    """Detach policies from the jobs of a deleted namespace. They stay, because tokens and roles may have them too."""
+    rows = draft.tables.policies
+    for policy in sorted(rows.values(), key=lambda each: each.name):
+        if policy.job_acl is not None and policy.job_acl.namespace == namespace:
+            draft.upsert(rows, replace(policy, job_acl=None))
+
+
 @applies(RolePut)
 def apply_role(draft: Draft, command: RolePut) -> None:
     """Create or replace a role, unless another one has its name."""

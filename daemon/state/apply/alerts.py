@@ -114,6 +114,14 @@ def apply_silence(draft: Draft, command: SilencePut) -> None:
         draft.put(rows, command.silence)
 
 
+def end_silences(draft: Draft, namespace: str) -> None:
+    """End the silences of a deleted namespace."""
+    rows = draft.tables.silences
+    for each in sorted(rows.values(), key=lambda each: each.key):
+        if each.is_for_namespace(namespace) and each.until_ns > draft.day_ns:
+            draft.put(rows, replace(each, until_ns=draft.day_ns))
+
+
 @applies(LeaderAlive)
 def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
     """Note a long gap since the last such entry."""

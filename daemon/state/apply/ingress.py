@@ -14,6 +14,8 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut, IngressApprove, IngressUiPut
 from daemon.state.routes import Routes
 
+_PURGES_COPIES_SINCE = 5
+
 
 def _set(draft: Draft, **fields: Any) -> None:
     draft.put(draft.tables.ingress, replace(Routes(draft.tables).settings, **fields))
@@ -57,6 +59,24 @@ def apply_certificates(draft: Draft, command: CertificatesUpdate) -> None:
     for id_ in command.deleted:
         draft.remove(rows, id_)
     for row in command.issued:
-        draft.put(rows, row)
+        if not _is_copy_of_purged(draft, row):
+            draft.put(rows, row)
     for id_, attempts in command.attempts.items():
         draft.put(rows, replace(rows.get(id_) or HostCertificate(id=id_), attempts=attempts))
+
+
+def _is_copy_of_purged(draft: Draft, row: HostCertificate) -> bool:
+    """Whether its variable was purged while the leader was copying it."""
+    if draft.tables.feature_level < _PURGES_COPIES_SINCE or not row.namespace or not row.issuer:
+        return False
+    return (row.namespace, row.issuer) not in draft.tables.variables
+
+
+def forget_certificates(draft: Draft, namespace: str, path: str | None = None) -> None:
+    """Remove the certificates and keys that were copied from a variable, or from any variable of the namespace."""
+    if draft.tables.feature_level < _PURGES_COPIES_SINCE:
+        return
+    rows = draft.tables.certificates
+    copies = [row.id for row in rows.values() if path in (None, row.issuer) and row.namespace == namespace]
+    for id_ in sorted(copies):
+        draft.remove(rows, id_)

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.job import Job
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
-from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
+from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, DeletedNamespace
+from daemon.model.usage import DAY_S, HISTORY_S
+from daemon.state.apply.acl import detach_policies
+from daemon.state.apply.alerts import end_silences
 from daemon.state.apply.collect import purge_with_evaluations
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.ingress import forget_certificates
 from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
@@ -25,6 +30,9 @@ from daemon.state.commands import (
 from daemon.state.scopes import Scopes
 
 _TAKES_ENDED_JOBS_SINCE = 4
+_LEAVES_NOTHING_SINCE = 5
+#: longer than any chart reaches back.
+_DELETION_KEPT_NS = (HISTORY_S + DAY_S) * NS_PER_S
 
 
 @applies(SchedulerConfigSet)
@@ -99,8 +107,21 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             draft.remove(tables.bindings, (name, job_id))
         for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):
             draft.remove(tables.rollouts, key)
+        if tables.feature_level >= _LEAVES_NOTHING_SINCE:
+            detach_policies(draft, name)
+            forget_certificates(draft, name)
+            end_silences(draft, name)
+            _record_deletion(draft, name)
     else:
         draft.drop(name, "there is no such namespace")
+
+
+def _record_deletion(draft: Draft, name: str) -> None:
+    rows = draft.tables.deleted_namespaces
+    outdated = [row.name for row in rows.values() if row.day_ns < draft.day_ns - _DELETION_KEPT_NS]
+    for each in sorted(outdated):
+        draft.remove(rows, each)
+    draft.put(rows, DeletedNamespace(name=name, day_ns=draft.day_ns))
 
 
 def _has_tasks(draft: Draft, job: Job) -> bool:

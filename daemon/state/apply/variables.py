@@ -9,6 +9,7 @@ from daemon.model.scopes import DEFAULT
 from daemon.model.variable import SealedVariable, index_of
 from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.ingress import forget_certificates
 from daemon.state.commands import variables as vc
 
 
@@ -37,6 +38,7 @@ def apply_delete(draft: Draft, command: vc.VariableDelete) -> None:
     draft.changes.result = _fault(before, command.path, command.check_index, command.lock_id)
     if draft.changes.result is None and before is not None:
         draft.remove(draft.tables.variables, before.key)
+        forget_certificates(draft, before.namespace, before.path)
 
 
 @applies(vc.VariableAcquire)

@@ -11,6 +11,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
 from daemon.model.acl import Workload
+from daemon.model.alert import Silence
 from daemon.model.credentials import Secret, SecretConfig
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeRequest
@@ -20,6 +21,7 @@ from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, P
 from daemon.model.volume import MKDIR, DynamicVolume
 from daemon.server.volumes.placement import plugin_attribute
 from daemon.state.commands import JobRegister
+from daemon.state.commands.alerts import SilencePut
 from tests.support.aclkit import WITH_ACLS, ask, put_policy, token_for
 from tests.support.serverkit import Kit, make_job
 
@@ -250,3 +252,28 @@ async def test_an_explanation_names_no_forbidden_pool_and_none_of_its_nodes(kit)
     planned = await do(kit, api.JOB_PLAN, job=make_job(namespace="web"), namespace="web")
     assert 'change node_pool from "default" to "open"' in str(planned.explanations)
     assert "hidden" not in str(planned)
+
+
+async def test_policies_are_detached_from_the_jobs_of_a_deleted_namespace(kit):
+    for name in ("web", "other"):
+        await namespace(kit, name)
+        await put_policy(
+            kit, name, 'node { policy = "read" }', job_acl=Workload(namespace=name, job_id="app")
+        )
+    await do(kit, api.NAMESPACE_DELETE, name="web")
+    policies = kit.server.context.state.acl.policies
+    assert policies.get("web").job_acl is None
+    assert policies.get("other").job_acl is not None
+
+
+async def test_the_silences_of_a_deleted_namespace_end(kit):
+    await namespace(kit)
+    clock = kit.server.context.clock
+    ended = [("*", "web"), ("*/web", ""), ("job/web/app", ""), ("cluster/backup/web", "")]
+    kept = [("*", ""), ("*/web", "default"), ("job/web*", ""), ("job/default/web", ""), ("node/web", "")]
+    for pattern, name in ended + kept:
+        silence = Silence(pattern=pattern, namespace=name, until_ns=clock.wall_ns() + 10**12)
+        await kit.server.propose(SilencePut(time_ns=clock.now_ns(), silence=silence))
+    await do(kit, api.NAMESPACE_DELETE, name="web")
+    listed = await do(kit, api.ALERT_LIST, namespace="*")
+    assert {(each.pattern, each.namespace) for each in listed.silences} == set(kept)

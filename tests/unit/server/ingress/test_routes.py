@@ -24,6 +24,7 @@ from daemon.model.service import Health, Service, ServiceInstance
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
+from daemon.state.commands import CertificatesUpdate
 from daemon.state.state import State
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.ingress import certificate, routed
@@ -416,3 +417,49 @@ async def test_a_new_instance_ends_the_failure_of_a_route_only_with_a_new_versio
     assert (await kit.do(api.JOB_GET, id="shop")).health == "unhealthy", "a submission proves nothing"
     await kit.run(job(tls="none", name="fixed"))
     assert await health_with_next_instance("fixed") == "healthy"
+
+
+async def serve_own_certificate(kit):
+    """Returns the copy."""
+    _, chain, key = certificate(HOST, now_ns=time_ns(), days=50)
+    items = {"certificate": chain, "key": key}
+    await kit.do(api.VARIABLE_PUT, namespace="rival", path="certs/shop", items=items, jobs=("shop",))
+    await kit.run(job(namespace="rival", tls="certs/shop"))
+    await kit.news()
+    return kit.server.context.state.routes.certificates.get(f"variable/rival/{HOST}")
+
+
+async def store_copy(kit, copy):
+    await kit.server.propose(CertificatesUpdate(time_ns=kit.server.context.clock.now_ns(), issued=(copy,)))
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+async def test_the_copy_of_a_key_is_purged_with_its_variable(kit, is_stopped):
+    rows = kit.server.context.state.routes.certificates
+    copy = await serve_own_certificate(kit)
+    # as an older leader has written it
+    await store_copy(kit, replace(copy, issuer=""))
+    await kit.news()
+    if is_stopped:
+        await kit.do(api.JOB_DEREGISTER, namespace="rival", id="shop", purge=True)
+    for namespace, path in (("default", "certs/shop"), ("rival", "other"), ("rival", "certs/shop")):
+        await kit.do(api.VARIABLE_PUT, namespace=namespace, path=path, items={"key": "invalid"})
+        await kit.news()
+        assert copy.id in rows
+        await kit.do(api.VARIABLE_DELETE, namespace=namespace, path=path)
+    assert copy.id not in rows
+    await store_copy(kit, copy)
+    assert copy.id not in rows, "a write that the purge has overtaken"
+
+
+async def test_a_copy_of_an_unknown_variable_is_deleted_with_its_namespace(kit):
+    copy = await serve_own_certificate(kit)
+    await kit.do(api.JOB_DEREGISTER, namespace="rival", id="shop", purge=True)
+    await kit.do(api.VARIABLE_DELETE, namespace="rival", path="certs/shop")
+    await kit.news()
+    for alloc in list(kit.server.context.state.allocs()):
+        await kit.report(kit.edge, alloc, ClientStatus.COMPLETE)
+    await store_copy(kit, replace(copy, issuer=""))
+    await kit.news()
+    await kit.do(api.NAMESPACE_DELETE, name="rival")
+    assert copy.id not in kit.server.context.state.routes.certificates

@@ -11,7 +11,8 @@ from daemon.model.enums import JobType
 from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied
 from daemon.model.failure import Failure, JobFailures
 from daemon.model.job import ParameterizedConfig
-from daemon.model.usage import USAGE_SINCE, Bucket
+from daemon.model.scopes import Namespace
+from daemon.model.usage import USAGE_SINCE, Bucket, route_series
 from daemon.node.usage.core import Key, Unwritten
 from daemon.node.usage.file import UsageFile
 from tests.support.aclkit import add_node, ask, everything_in, populate, token_for
@@ -137,3 +138,23 @@ async def test_a_team_gets_neither_the_curves_nor_the_marks_of_another(guarded, 
     for namespace, error in (("ours", NotFound), ("theirs", PermissionDenied)):
         with pytest.raises(error):
             await read(api.FAILURE_USAGE, id=theirs.job_id, namespace=namespace, alloc=theirs.id, task="t")
+
+
+async def test_a_route_has_no_requests_of_a_deleted_namespace(kit, nodes):
+    edge = await kit.node("edge")
+    await kit.call(api.INGRESS_APPROVE, api.INGRESS_APPROVE.request(id=edge.id))
+    query = api.ROUTE_USAGE.request(namespace="temp", route="shop.test")
+    for count in (7, 2):
+        await kit.call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=Namespace(name="temp")))
+        assert not (await kit.call(api.ROUTE_USAGE, query)).points
+        for _ in range(60):
+            await kit.beat(edge)
+            # sleep: virtual time
+            await asyncio.sleep(1)
+        new = Unwritten()
+        new.add(nodes.now, Bucket(count))
+        UsageFile(nodes.directory / edge.id, 1).write(
+            {Key("temp", route_series("shop.test")): new}, nodes.now
+        )
+        assert [each.count for each in (await kit.call(api.ROUTE_USAGE, query)).points] == [count]
+        await kit.call(api.NAMESPACE_DELETE, api.NAMESPACE_DELETE.request(name="temp"))
