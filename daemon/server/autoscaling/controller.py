@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from daemon.model.budget import Budget
 from daemon.model.enums import Trigger
 from daemon.model.errors import EncampError
 from daemon.model.job import Job, TaskGroup
@@ -77,11 +78,14 @@ class Autoscaler(Controller):
 
     async def reconcile(self) -> float | None:
         keys = list(self._jobs)
+        budgets: dict[str, Budget] = {}
         for start in range(0, len(keys), _BATCH):
             now_s, traffic = self._context.clock.mono_s(), self._traffic()
             self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
             commands = [
-                each for key in keys[start : start + _BATCH] for each in self._decide(key, traffic, now_s)
+                each
+                for key in keys[start : start + _BATCH]
+                for each in self._decide(key, traffic, budgets, now_s)
             ]
             await asyncio.gather(asyncio.sleep(0), *map(self._propose, commands))
         return LOAD_INTERVAL_S if self._jobs else None
@@ -106,8 +110,10 @@ class Autoscaler(Controller):
         is_gone = node.lost and self._context.clock.now_ns() - node.status_updated_at_ns >= _LOST_NS
         return self._routes.is_approved(node) and not is_gone
 
-    def _decide(self, key: tuple[str, str], traffic: Traffic, now_s: float) -> Iterator[JobScale]:
-        from daemon.server.autoscaling.rules import Scaler, facts_of
+    def _decide(
+        self, key: tuple[str, str], traffic: Traffic, budgets: dict[str, Budget], now_s: float
+    ) -> Iterator[JobScale]:
+        from daemon.server.autoscaling.rules import Scaler, facts_of, within_quota
 
         state, known = self._context.state, self._jobs.get(key)
         if known is None or (job := state.job(*key)) is None:
@@ -127,6 +133,7 @@ class Autoscaler(Controller):
                 decision = replace(
                     decision, count=group.count, held=f"its namespace no longer allows the job: {limits[0]}"
                 )
+            decision = within_quota(state, job, group, decision, budgets)
             known[group.name] = scaler, decision
             if decision.count != group.count or self._is_newly_held(job, group, decision):
                 yield self._command(job, group, decision)

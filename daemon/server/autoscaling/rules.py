@@ -16,14 +16,18 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.budget import Budget
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.job import Job, TaskGroup
+from daemon.model.quota import Amounts, charge_of
 from daemon.model.scaling import AllocLoad, ScalingTarget
 from daemon.model.service import Health
+from daemon.scheduler.usage import group_resources
 from daemon.server.why.reasons import current_deployment
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
@@ -105,6 +109,37 @@ class Scaler:
             left_s = math.ceil(recent[0][0] + window_s - now_s)
             wanted, held = highest, f"the load must stay low for another {left_s}s (down_after)"
         return Decision(wanted, needed, facts.metrics, held)
+
+
+def within_quota(
+    state: State, job: Job, group: TaskGroup, decision: Decision, budgets: dict[str, Budget]
+) -> Decision:
+    """Limit growth to what fits: an instance that waits for the quota would take the room that another job frees.
+
+    `budgets`: by quota, for all decisions of one round. The new instances are charged to it.
+    """
+    quota = state.scopes.quota_of(job.namespace)
+    if quota is None or decision.count <= group.count:
+        return decision
+    budget = budgets.setdefault(quota.name, Budget(quota))
+    allocs = (each for each in state.allocs_by_job(*job.key, brief=True) if each.task_group == group.name)
+    live = [each for each in allocs if not each.terminal and not each.is_canary]
+    charge = _instance_charge(state, job, group, live)
+    wanted = max(0, decision.count - len(live))
+    fitting = budget.fitting(charge, wanted)
+    budget.take(charge, fitting)
+    if fitting == wanted:
+        return decision
+    count = max(group.count, len(live) + fitting)
+    return replace(decision, count=count, held=f'quota "{quota.name}" has no room for another instance')
+
+
+def _instance_charge(state: State, job: Job, group: TaskGroup, live: Sequence[Allocation]) -> Amounts:
+    """Only an allocation shows what cores and devices count. During a deployment, the old version grows."""
+    if not live:
+        return charge_of(group_resources(group, state.scopes.config_for(job.node_pool)))
+    oldest = min(live, key=lambda each: each.job_version)
+    return charge_of(oldest.allocated_resources)
 
 
 class Traffic(NamedTuple):

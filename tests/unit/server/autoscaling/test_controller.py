@@ -90,14 +90,34 @@ async def test_missing_metrics_and_those_of_another_node_never_scale_down(site):
         await site.load(1, reporter=replace(site.node, secret_id="wrong"))
 
 
-@pytest.mark.parametrize("limit", ["room", "quota"])
-async def test_a_group_that_cannot_grow_says_why_and_still_shrinks(site, limit):
-    if limit == "quota":
-        await put_quota(site.kit, cpu=3000)
-        await attach(site.kit)
-    await site.run(cpu=1000 if limit == "quota" else 1300)
-    assert [await site.load(5), await site.load(8)] == [5, 5] and limit in await site.why()
+async def test_a_group_that_cannot_grow_says_why_and_still_shrinks(site):
+    await site.run(cpu=1300)
+    assert [await site.load(5), await site.load(8)] == [5, 5] and "room" in await site.why()
     assert await site.load(1, 30) == 2
+
+
+async def test_a_group_grows_only_as_far_as_its_quota_allows(site):
+    await put_quota(site.kit, cpu=350)
+    await attach(site.kit)
+    await site.run()
+    assert await site.load(8, 30) == 3
+    assert 'held at 3, because quota "team" has no room for another instance' in await site.why()
+    assert [each.count for each in site.state.scaling("default", "web").groups["g"]] == [3]
+    await put_quota(site.kit, cpu=500)
+    assert await site.load(8) == 5
+    await put_quota(site.kit, cpu=100)
+    assert await site.load(8, 30) == 5
+    assert await site.load(1, 30) == 2
+
+
+async def test_groups_that_grow_together_share_the_room_in_their_quota(site):
+    await put_quota(site.kit, cpu=700)
+    await attach(site.kit)
+    job = parsed().job
+    (group,) = job.task_groups
+    await site.kit.run(replace(job, task_groups=(group, replace(group, name="h"))))
+    await site.load(8)
+    assert [each.count for each in site.state.job("default", "web").task_groups] == [4, 3]
 
 
 async def test_requests_are_summed_and_a_silent_ingress_node_holds_the_count_until_it_is_gone(
