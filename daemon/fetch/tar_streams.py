@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import copy
+import errno
 import math
+import os
+import posixpath
 import tarfile
 from collections.abc import Iterable, Iterator
 from typing import IO, cast
@@ -14,6 +18,10 @@ PIECE_BYTES = 64 * 1024
 TAR_END = bytes(2 * tarfile.BLOCKSIZE)
 #: of all headers of one member: tarfile reads them into memory.
 HEADER_BYTES_MAX = 4 * 1024 * 1024
+#: of one file, so that its map fills at most half of that.
+_HOLES_MAX = 50_000
+#: fields of a header block.
+_SIZE, _CHECKSUM = slice(124, 136), slice(148, 156)
 
 
 class PieceReader:
@@ -81,15 +89,102 @@ def _stored(info: tarfile.TarInfo) -> tarfile.TarInfo:
 def tar_pieces(info: tarfile.TarInfo, content: Readable | None) -> Iterator[bytes]:
     """One member. Raises: ValueError, if the content is shorter than the header says."""
     yield info.tobuf(tarfile.PAX_FORMAT)
-    left = info.size
-    while content is not None and left:
-        if not (data := content.read(min(left, PIECE_BYTES))):
-            raise ValueError(
-                f"{info.name!r} has shrunk while it was read; stop the programs that write to it"
-            )
+    if content is not None:
+        yield from _read(info, content, info.size)
+    yield _padding(info.size)
+
+
+def file_pieces(info: tarfile.TarInfo, file: IO[bytes]) -> Iterator[bytes]:
+    """Like `tar_pieces`, without the holes of an unbuffered file. Raises: OSError, ValueError."""
+    parts = _find_extents(file.fileno(), info.size)
+    if os.fstat(file.fileno()).st_size < info.size:
+        raise _shrunk(info)
+    stored_bytes = sum(length for _, length in parts)
+    if stored_bytes == info.size:
+        yield info.tobuf(tarfile.PAX_FORMAT)
+    else:
+        yield _sparse_header(info, parts)
+    for offset, length in parts:
+        file.seek(offset)
+        yield from _read(info, file, length)
+    yield _padding(stored_bytes)
+
+
+def _find_extents(fd: int, size: int) -> list[tuple[int, int]]:
+    """Holes that are tiny in relation to the file count as data."""
+    found: list[tuple[int, int]] = []
+    end = 0
+    while end < size:
+        try:
+            start = os.lseek(fd, end, os.SEEK_DATA)
+            hole = os.lseek(fd, start, os.SEEK_HOLE)
+        except OSError as error:
+            if error.errno == errno.ENXIO:
+                break
+            if error.errno in (errno.EINVAL, errno.EOPNOTSUPP):
+                return [(0, size)]
+            raise
+        if start >= size:
+            break
+        # GNU tar reads each extent in whole blocks
+        start -= start % tarfile.BLOCKSIZE
+        hole += -hole % tarfile.BLOCKSIZE
+        if found and start - end <= size // _HOLES_MAX:
+            start, _ = found.pop()
+        end = min(hole, size)
+        found.append((start, end - start))
+    return found
+
+
+def _sparse_header(info: tarfile.TarInfo, parts: list[tuple[int, int]]) -> bytes:
+    """The headers and the map of a file in GNU tar's PAX sparse format 1.0."""
+    # GNU tar takes the file's size from the last extent
+    lines = [f"{offset}\n{length}\n" for offset, length in (*parts, (info.size, 0))]
+    sparse_map = f"{len(lines)}\n{''.join(lines)}".encode()
+    sparse_map += _padding(len(sparse_map))
+    folder, name = posixpath.split(info.name)
+    member = copy.copy(info)
+    member.name = posixpath.join(folder, "GNUSparseFile.0", name)
+    member.size = 0
+    member.pax_headers = {
+        **info.pax_headers,
+        # before the real name, because tarfile uses the later one
+        "path": member.name,
+        "GNU.sparse.major": "1",
+        "GNU.sparse.minor": "0",
+        "GNU.sparse.name": info.name,
+        "GNU.sparse.realsize": str(info.size),
+    }
+    size = len(sparse_map) + sum(length for _, length in parts)
+    return _with_size(member.tobuf(tarfile.PAX_FORMAT), size) + sparse_map
+
+
+def _with_size(headers: bytes, size: int) -> bytes:
+    """Set the size in the last block, from 8 GiB on in base 256: tarfile misreads a sparse file with a PAX size."""
+    sized = tarfile.TarInfo()
+    sized.size = size
+    block = bytearray(headers[-tarfile.BLOCKSIZE :])
+    block[_SIZE] = sized.tobuf(tarfile.GNU_FORMAT)[_SIZE]
+    block[_CHECKSUM] = b" " * 8
+    block[_CHECKSUM] = b"%06o\0 " % sum(block)
+    return headers[: -tarfile.BLOCKSIZE] + block
+
+
+def _read(info: tarfile.TarInfo, content: Readable, left: int) -> Iterator[bytes]:
+    while left:
+        data = content.read(min(left, PIECE_BYTES))
+        if not data:
+            raise _shrunk(info)
         left -= len(data)
         yield data
-    yield bytes(-info.size % tarfile.BLOCKSIZE)
+
+
+def _shrunk(info: tarfile.TarInfo) -> ValueError:
+    return ValueError(f"{info.name!r} has shrunk while it was read; stop the programs that write to it")
+
+
+def _padding(size: int) -> bytes:
+    return bytes(-size % tarfile.BLOCKSIZE)
 
 
 def gathered(pieces: Iterable[bytes]) -> Iterator[bytes]:

@@ -19,7 +19,7 @@ from typing import IO
 
 from daemon.api.volume_data import FileEntry
 from daemon.fetch.compression import Damaged
-from daemon.fetch.tar_streams import PIECE_BYTES, TAR_END, extents, tar_entries, tar_pieces
+from daemon.fetch.tar_streams import PIECE_BYTES, TAR_END, extents, file_pieces, tar_entries, tar_pieces
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.node.disk.transfer import Names
 from daemon.node.volumes import files
@@ -61,7 +61,7 @@ def export(path: str, inner: str = "") -> Generator[bytes]:
                 continue
             else:
                 with os.fdopen(fd, "rb", buffering=0) as file:
-                    yield from tar_pieces(info, file)
+                    yield from file_pieces(info, file)
             if entry.has_hard_links:
                 first_names.setdefault(entry.inode, info.name)
     yield TAR_END
@@ -74,10 +74,18 @@ def _header(entry: FileEntry) -> tarfile.TarInfo:
     info.linkname = os.fsdecode(entry.link_target)
     info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
     info.pax_headers = {"mtime": f"{Decimal(entry.mtime_ns) / NS_PER_S:f}"} | {
-        _XATTR + os.fsdecode(key): value.decode(errors="surrogateescape")
-        for key, value in entry.xattrs.items()
+        _xattr_key(key): value.decode(errors="surrogateescape") for key, value in entry.xattrs.items()
     }
     return info
+
+
+def _xattr_key(name: bytes) -> str:
+    """Escaped as by GNU tar, because `=` ends the key of a PAX record."""
+    return _XATTR + os.fsdecode(name).replace("%", "%25").replace("=", "%3D")
+
+
+def _xattr_name(key: str) -> bytes:
+    return os.fsencode(key.removeprefix(_XATTR).replace("%3D", "=").replace("%25", "%"))
 
 
 def _names(text: str) -> Names:
@@ -139,7 +147,7 @@ def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool)
         mode &= ~(stat.S_ISUID | stat.S_ISGID)
     xattrs = {}
     for key, value in info.pax_headers.items():
-        name = os.fsencode(key.removeprefix(_XATTR))
+        name = _xattr_name(key)
         if key.startswith(_XATTR) and name.startswith(
             _PLAIN_XATTRS + (() if is_restricted else _PRIVILEGED_XATTRS)
         ):

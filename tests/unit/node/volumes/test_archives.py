@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from daemon.fetch import tar_streams
 from daemon.fetch.compression import Damaged
 from daemon.node.volumes import files
 from daemon.node.volumes.archives import export, import_
@@ -126,3 +127,73 @@ def test_an_import_that_a_crash_interrupts_is_undone_or_finished(copy, left, exp
     (copy / left / "file").touch()
     files.settle_import(copy)
     assert os.listdir(copy) == expected
+
+
+def unpack(data, folder, by_tar):
+    if by_tar:
+        subprocess.run([*TAR, "-xpC", folder], input=data, check=True)
+    else:
+        assert import_(folder, [data], is_restricted=False) == []
+
+
+def write_sparse(path, offsets, size=4 << 20):
+    with path.open("wb") as file:
+        file.truncate(size)
+        for offset in offsets:
+            os.pwrite(file.fileno(), b"x", offset)
+
+
+@pytest.mark.parametrize("by_tar", [False, True])
+def test_holes_take_no_room(source, copy, by_tar):
+    write_sparse(source / "only a hole", [])
+    write_sparse(source / ("é" * 100), [0, 1 << 20])
+    write_sparse(source / os.fsdecode(b"\xff"), [5_000_000])
+    os.link(source / "only a hole", source / "second name")
+    data = b"".join(export(source))
+    assert len(data) < 1 << 20
+    unpack(data, copy, by_tar)
+    assert described(copy) == described(source)
+
+
+@pytest.mark.parametrize("by_tar", [False, True])
+def test_small_holes_are_filled_to_bound_the_map(source, copy, by_tar, monkeypatch):
+    monkeypatch.setattr(tar_streams, "_HOLES_MAX", 4)
+    write_sparse(source / "file", range(0, 2 << 20, 1 << 17))
+    data = b"".join(export(source))
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+        assert len(tar.getmember("./file").sparse) == 2
+    unpack(data, copy, by_tar)
+    assert described(copy) == described(source)
+
+
+def test_a_sparse_file_may_have_more_data_than_an_octal_size_allows(tmp_path):
+    info = tarfile.TarInfo("large")
+    info.size = 20 << 30
+    with (tmp_path / "tar").open("wb") as file:
+        file.write(tar_streams._sparse_header(info, [(0, 9 << 30)]))
+        file.seek(9 << 30, os.SEEK_CUR)
+        file.write(archive())
+    with tarfile.open(file.name) as tar:
+        assert [(each.name, each.size) for each in tar] == [("large", 20 << 30), ("good", 0)]
+    assert subprocess.check_output(["tar", "-tf", file.name]) == b"large\ngood\n"
+
+
+def test_the_lost_end_of_a_file_is_not_taken_for_a_hole(source):
+    (source / "file").touch()
+    info = tarfile.TarInfo("file")
+    info.size = 1 << 20
+    with (source / "file").open("rb") as file, pytest.raises(ValueError, match="has shrunk"):
+        list(tar_streams.file_pieces(info, file))
+
+
+@pytest.mark.parametrize("by_tar", ["", "packed", "unpacked"])
+def test_the_names_of_attributes_are_escaped(source, copy, by_tar):
+    attributes = {"user.a=b": b"c=d", "user.%3D": b"%25", "user.%41%": b"x"}
+    (source / "file").touch()
+    for name, value in attributes.items():
+        os.setxattr(source / "file", name, value)
+    data = b"".join(export(source))
+    if by_tar == "packed":
+        data = subprocess.check_output([*TAR, "-cC", source, "."])
+    unpack(data, copy, by_tar == "unpacked")
+    assert {name: os.getxattr(copy / "file", name) for name in attributes} == attributes
