@@ -163,6 +163,10 @@ ACTIONS: tuple[Action, ...] = (
             "deployment pause {deployment}"),
     _change("resume_rollout", "", "resume the deployment", "deployment", "pause-deployment",
             "deployment resume {deployment}"),
+    _change("back_up_volume", "", "back up the volume", "host_volume", "host-volume-create", ""),
+    _change("restore_volume", "", "restore the volume", "host_volume", "host-volume-restore", ""),
+    _change("move_volume", "", "move the volume to another node", "host_volume", "host-volume-move", ""),
+    _change("cancel_volume", "", "cancel its backup, restore or move", "host_volume", "host-volume-create", ""),
 )  # fmt: skip
 
 
@@ -193,7 +197,7 @@ WITH_INPUT = ("scale", "revert", "dispatch")
 
 def call_of(action: Action) -> str:
     """What Textual calls: a method of the page, or of the application."""
-    if action.command or action.id in WITH_INPUT:
+    if action.command or action.id in WITH_INPUT or action.needs == "host_volume":
         return f"run('{action.id}')"
     is_apps = not action.where and (action.needs or action.id.partition("(")[0] in _OF_THE_APP)
     return f"app.{action.id}" if is_apps else action.id

@@ -18,11 +18,11 @@ from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
 from daemon.api.resource import PlainResource, Resource
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
-from daemon.api.volumes import VOLUME_LIST
+from daemon.api.volumes import VOLUME_LIST, VOLUME_SUMMARIES, VolumeSummary
 from daemon.cli.text import clean, field_text
 from daemon.cli.views.alerts import severity
 from daemon.cli.views.ingress import certificate
-from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.quota import QuotaResources
 from tui.details import facts
 from tui.grid import Grid
@@ -179,25 +179,44 @@ async def _variables(app: Host) -> list[Row]:
     ]  # fmt: skip
 
 
+async def volume_summaries(app: Host, namespace: str) -> list[VolumeSummary]:
+    """Older servers list only the volumes, and the number of snapshots is then -1."""
+    try:
+        pages = await _permitted(app, VOLUME_SUMMARIES, namespace)
+    except Unavailable as error:
+        if not error.details.get("too_old"):
+            raise
+        lists = await _permitted(app, VOLUME_LIST, namespace)
+        return [VolumeSummary(volume=each, snapshots=-1) for page in lists for each in page.volumes]
+    return [each for page in pages for each in page.summaries]
+
+
+def _host_volume(summary: VolumeSummary) -> Row:
+    volume = summary.volume
+    return {
+        "id": volume.id, "name": volume.name, "namespace": volume.namespace, "type": "host", "status": volume.state,
+        "plugin": volume.plugin_id, "node": summary.node_name or volume.node_id[:8], "size": volume.capacity_bytes,
+        "path": volume.host_path, "jobs": ", ".join(summary.jobs), "backup": summary.last_backup_ns,
+        "snapshots": summary.snapshots if volume.backup else -1, "problem": summary.backup_problem,
+        "operation": volume.operation.kind if volume.operation and volume.step else "", "copy_of": volume.copy_of,
+    }  # fmt: skip
+
+
 async def _volumes(app: Host) -> list[Row]:
-    host: list[Row] = [
-        {"id": each.id, "name": each.name, "namespace": each.namespace, "type": "host", "status": each.state,
-         "plugin": each.plugin_id, "node": each.node_id[:8], "size": each.capacity_bytes, "path": each.host_path}
-        for page in await _permitted(app, VOLUME_LIST)
-        for each in page.volumes
-    ]  # fmt: skip
+    host = [_host_volume(each) for each in await volume_summaries(app, app.namespace)]
     return host + [
         {"id": each.id, "name": each.name or each.id, "namespace": each.namespace, "type": "csi", "status": each.state,
-         "plugin": each.plugin_id, "node": "", "size": each.capacity_bytes, "path": each.external_id}
-        for page in await _permitted(app, CSI_LIST)
+         "plugin": each.plugin_id, "node": "", "size": each.capacity_bytes, "path": each.external_id, "jobs": "",
+         "backup": 0, "snapshots": -1, "problem": "", "operation": "", "copy_of": ""}
+        for page in await _permitted(app, CSI_LIST, app.namespace)
         for each in (found.volume for found in page.volumes)
     ]  # fmt: skip
 
 
-async def _permitted(app: Host, method: Operation[Any, A]) -> list[A]:
+async def _permitted(app: Host, method: Operation[Any, A], namespace: str) -> list[A]:
     """A token may have the right to list only one type of volume."""
     try:
-        return await app.runner.pages(method, app.namespace)
+        return await app.runner.pages(method, namespace)
     except PermissionDenied:
         return []
 

@@ -76,7 +76,7 @@ class ObjectActions(App[None]):
             if not _is_pointless(action.id, page.selected[1] if target.get("kind") == action.needs else None)
         ]
         if not choices:
-            self.toast("nothing is selected")
+            self.toast("no action is available here" if target else "nothing is selected")
             return
 
         async def chosen(id_: str | None) -> None:

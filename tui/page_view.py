@@ -253,7 +253,9 @@ class PageView(Screen[None]):
             else max(needed, 7)
         )
         has_room = room - lines >= LINES_MIN and (height >= HEIGHT_MIN or row is not None)
-        details.display = self.app.shows_details and has_room and table not in ("", "files", "items")
+        details.display = (
+            self.app.shows_details and has_room and table not in ("", "files", "items", "snapshots")
+        )
         self.query_one("#main").styles.height = lines if details.display else "1fr"
         if details.display:
             details.show(table, row)
@@ -313,6 +315,7 @@ class PageView(Screen[None]):
             return self.grid.selected is not None and self.panes[self.active].table not in (
                 "servers",
                 "members",
+                "snapshots",
             )
         return not known.needs or bool(self.is_mounted and self.target.get(known.needs))
 
@@ -326,8 +329,23 @@ class PageView(Screen[None]):
 
         if id_ in WITH_INPUT:
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
+        elif by_id(id_).needs == "host_volume":
+            self.app.run_worker(self._change_volume(id_, self.target), group="actions")
         else:
             (changes.drain if id_ == "drain" else changes.run)(self.app, by_id(id_), self.targets, done)
+
+    async def _change_volume(self, id_: str, target: Mapping[str, str]) -> None:
+        """The volume's page shows the progress."""
+        from tui.volume_changes import change_volume
+
+        app = self.app
+        is_accepted = await change_volume(app, id_, target)
+        if not is_accepted or app.screen_stack[-1] is not self:
+            return
+        if "host_volume" in self.subject:
+            self.begin()
+        else:
+            app.open(target)
 
 
 class Prompt(Input):

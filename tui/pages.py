@@ -101,6 +101,10 @@ def page_of(target: Mapping[str, str]) -> Page | None:
             return alloc_page(target)
         case "node":
             return node_page(target)
+        case "volume" if "host_volume" in target:
+            from tui.volume_page import VolumePage
+
+            return VolumePage(target)
         case "eval":
             return text_page(target["eval"][:8], target, "eval", "status", target["eval"], is_prose=True)
         case "deployment":

@@ -124,6 +124,30 @@ def _expires(row: Row, now: int) -> Styled:
     )
 
 
+def _volume_status(row: Row, now: int) -> Styled:
+    if not row["operation"]:
+        return formatting.status(row["status"])
+    sign, style = formatting.WAIT
+    return Styled(f"{sign} {row['operation']}", style)
+
+
+def _last_backup(row: Row, now: int) -> Styled:
+    age = formatting.age(row["backup"], now).text
+    if row["problem"]:
+        sign, style = formatting.BAD
+        return Styled(f"{age} {sign} problem".strip(), style)
+    return Styled("never", "yellow") if row["snapshots"] == 0 else Styled(age)
+
+
+def _size(least: int, rank: int = 0) -> Column:
+    """A size below `least` stands for none."""
+
+    def styled(row: Row, now: int) -> Styled:
+        return Styled(size(row["size"]) if row["size"] >= least else "")
+
+    return Column("size", "Size", 9, styled, rank, right=True)
+
+
 _USAGE = (
     _amount("cpu_used", "CPU", 1),
     _amount("cpu", "CPU res", 3),
@@ -222,16 +246,27 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "items": (_text("id", "Key", 26), _text("value", "Value (enter reveals it)", 20, grows=True)),
     "volumes": (
-        _text("name", "Volume", 16, grows=True),
-        _text("namespace", "Namespace", 10, 1),
+        _text("name", "Volume", 12, grows=True),
+        _text("namespace", "Namespace", 10, 2),
         _text("type", "Type", 4),
-        _status(),
-        _text("plugin", "Plugin", 10, 2),
-        _text("node", "Node", 8, 1),
-        Column(
-            "size", "Size", 9, lambda row, now: Styled(size(row["size"]) if row["size"] else ""), right=True
-        ),
-        _text("path", "Location", 36, 3),
+        Column("status", "Status", 12, _volume_status),
+        _text("node", "Node", 9, 1),
+        _text("jobs", "Job", 8, 1),
+        Column("backup", "Last backup", 13, _last_backup),
+        _count("snapshots", "Snaps", 5, rank=1),
+        _text("plugin", "Plugin", 10, 3),
+        _size(least=1, rank=2),
+        _text("path", "Location", 36, 4),
+    ),
+    "snapshots": (
+        _text("id", "Snapshot", 8),
+        _text("time", "Time", 25, grows=True),
+        _age("taken", "Age", 1),
+        _size(least=0),
+        _count("files", "Files", 8),
+        _text("cluster", "Cluster", 8),
+        _text("source", "Source", 15, 2),
+        _text("target", "Target", 10, 3),
     ),
     "namespaces": (
         _text("id", "Namespace", 16),

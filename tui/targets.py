@@ -60,10 +60,21 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
     if table == "routes":
         return {"route": row["url"], "namespace": row["namespace"], "name": id_}
     if table == "volumes":
-        return {"volume": id_, "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
+        return _volume(row)
+    if table == "snapshots":
+        text = f"the backup of {row['time']} (snapshot {id_} of {row['source']})"
+        return {"snapshot": id_, "snapshot_text": text}
     if table in _NAMED:
         return {_NAMED[table]: id_, "name": id_}
     return {}
+
+
+def _volume(row: Mapping[str, Any]) -> dict[str, str]:
+    """Only a `host_volume` can be backed up, restored and moved."""
+    found = {"volume": row["id"], "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
+    if row["type"] == "host" and not row["copy_of"]:
+        found |= {"host_volume": row["id"], "node_name": row["node"]}
+    return found
 
 
 _STATUS_COMMANDS = {

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from daemon.api.allocs import TaskUsage
 from daemon.api.ingress import RouteStatus
 from daemon.api.operation import Operation
+from daemon.api.volumes import VolumeSummary
 from daemon.model.acl import TokenStub
 from daemon.model.alert import Alert
 from daemon.model.job import Job
@@ -23,6 +24,14 @@ from daemon.model.variable import Variable, VariableStub
 from daemon.model.volume import DynamicVolume
 
 SECRET = "correct-horse-battery"
+_VOLUME = DynamicVolume(
+    id="5d1c",
+    name="orders",
+    node_id="9e3779b9",
+    host_path="/srv/orders",
+    plugin_id="mkdir",
+    capacity_bytes=50 << 30,
+)
 
 
 class Answers:
@@ -56,12 +65,10 @@ class Answers:
             "Variables.Read": {
                 "variable": Variable(namespace="default", path="p", items={"password": SECRET, "user": "shop"})
             },
-            "HostVolume.List": {
-                "volumes": (
-                    DynamicVolume(id="5d1c", name="orders", namespace="default", node_id="9e3779b9", state="ready",
-                                  host_path="/srv/orders", plugin_id="mkdir", capacity_bytes=50 << 30),
-                )
-            },
+            "HostVolume.Summaries": {"summaries": (VolumeSummary(volume=_VOLUME, node_name="node-1"),)},
+            "HostVolume.Get": {"volume": _VOLUME},
+            **{f"HostVolume.{change}": {} for change in ("Backup", "Restore", "Move")},
+            "Backup.ListRepositories": {},
             "CSIVolume.List": {},
             "Namespace.ListNamespaces": {
                 "namespaces": (Namespace(name="default"), Namespace(name="shop", quota="shop", description="The shop"))
