@@ -52,6 +52,10 @@ async def volume(exchange: Exchange) -> dict[str, Any]:
     return {
         **to_nomad(answer.volume),
         "Allocations": [alloc_stub(each) for each in answer.allocations] or None,
+        "BackedUpWith": answer.backed_up_with,
+        "BackupProblem": answer.backup_problem,
+        "DoneBytes": answer.done_bytes,
+        "TotalBytes": answer.total_bytes,
     }
 
 

@@ -17,6 +17,7 @@ import { run } from "./run.js";
 import { service } from "./services.js";
 import { topology } from "./topology.js";
 import { newVariable, variable, variables } from "./variables.js";
+import { volume, volumes } from "./volumes.js";
 import { button, empty, heading, link, notice, select } from "./widgets.js";
 
 const evaluations = list("evals", "Evaluations");
@@ -43,6 +44,8 @@ const ROUTES = [
   ["variables(?:/path/(.*))?", variables],
   ["variables/new", newVariable],
   ["variables/var/(.+)", variable],
+  ["volumes", volumes],
+  ["volumes/([^/]+)", volume],
   ["clients", list("nodes", "Nodes")],
   ["clients/([^/]+)", node],
   ["topology", topology],
@@ -62,6 +65,7 @@ const SECTIONS = [
   ["Services", "services", "s", "M6 2h4v4H6zM2 10h4v4H2zM10 10h4v4h-4zM8 6v2M4 10V8h8v2"],
   ["Routes", "routes", "u", "M8 2a6 6 0 100 12A6 6 0 008 2zM2 8h12M8 2C5 5 5 11 8 14c3-3 3-9 0-12"],
   ["Variables", "variables", "v", "M3 7h10v7H3zM5.5 7V4.5a2.5 2.5 0 015 0V7"],
+  ["Volumes", "volumes", "m", "M3 4a5 2 0 1010 0A5 2 0 103 4v8a5 2 0 0010 0V4M3 8a5 2 0 0010 0"],
   ["Nodes", "clients", "n", "M2 3h12v8H2zM5 14h6M8 11v3"],
   ["Topology", "topology", "t", "M2 2h12v12H2zM2 6h12M2 10h12M7 2v4M10 6v4M5 10v4"],
   ["Servers", "servers", "r", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1"],

@@ -25,6 +25,7 @@ export const to = {
   node: (id) => to.page(`clients/${segment(id)}`),
   evaluation: (id) => to.page(`evaluations/${segment(id)}`),
   service: (name, namespace) => to.page(`services/${segment(name)}@${segment(namespace)}`),
+  volume: (id, namespace) => to.page(`volumes/${segment(id)}@${segment(namespace)}`),
   variable: (name, namespace) => to.page(`variables/var/${segments(name)}@${segment(namespace)}`),
 };
 

@@ -10,6 +10,7 @@ import pytest
 
 from daemon.agent.http_setup import HttpSetup
 from daemon.api.access import Role
+from daemon.cli.views.volumes import STEPS
 from tests import ROOT
 from tests.support.aclkit import WITH_ACLS
 from tests.support.httpkit import HttpKit
@@ -69,7 +70,7 @@ async def test_all_files_are_small_and_are_sent_once(kit):
             assert gzip.decompress(answer.body) == file.read_bytes(), "only those are generated"
         size += len(answer.body)
         assert (await http.send("GET", path, headers={"if-none-match": answer.headers["etag"]})).status == 304
-    assert size < 65_000
+    assert size < 70_000
 
 
 def test_the_modules_import_what_exists_and_parse_no_markup():
@@ -79,6 +80,11 @@ def test_the_modules_import_what_exists_and_parse_no_markup():
         for names, module in re.findall(r'^import \{ (.+) \} from "\./(.+)";$', text, re.MULTILINE):
             exported = re.findall(r"^export (?:async )?\w+ (\w+)", texts[module], re.MULTILINE)
             assert set(names.split(", ")) <= set(exported), (name, module)
+
+
+def test_the_steps_of_a_volume_have_the_words_of_the_command():
+    text = (ROOT / "daemon/http/web/volumes.js").read_text()
+    assert dict(re.findall(r'^  "(.+)": "(.+)",$', text, re.MULTILINE)) == STEPS
 
 
 async def test_a_table_is_searched_sorted_and_paged(kit):
