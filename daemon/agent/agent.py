@@ -371,6 +371,11 @@ class Agent:
 
     # ---- end ----
 
+    @property
+    def is_stopping_tasks(self) -> bool:
+        """Whether its node is stopping them for a shutdown of the machine."""
+        return self._node is not None and self._node.shutdown.is_stopping_tasks
+
     async def close(self) -> None:
         """Stop everything, in reverse order. Tasks end only with `-dev`; otherwise they continue to run."""
         if self._name is not None:

@@ -33,8 +33,8 @@ class Notifier:
         """The agent serves requests: after its start, and after a reload."""
         self._send("READY=1")
 
-    def starting(self, limit_s: float) -> None:
-        """The start takes longer: do not give up for another `limit_s` seconds."""
+    def extend_timeout(self, limit_s: float) -> None:
+        """The start or the stop takes longer: do not give up for another `limit_s` seconds."""
         self._send(f"EXTEND_TIMEOUT_USEC={limit_s * 1e6:.0f}")
 
     def reloading(self) -> None:

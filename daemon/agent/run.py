@@ -23,6 +23,7 @@ from daemon.agent.agent import Agent
 from daemon.agent.logs import log_path, set_up
 from daemon.agent.notify import Notifier
 from daemon.agent.stacks import stacks
+from daemon.aio.scope import Scope
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
 from plugins import openfiles, syscalls
@@ -191,7 +192,17 @@ async def _main(
         if not starting.done():
             starting.cancel()
             await asyncio.wait([starting])
-        await agent.close()
+        async with Scope("stop") as scope:
+            scope.spawn(_ask_for_time(agent, notifier), "stop timeout")
+            await agent.close()
         if not stop.done():
             stop.cancel()
     return code
+
+
+async def _ask_for_time(agent: Agent, notifier: Notifier) -> None:
+    """At a shutdown, the tasks have their own timeouts, which may add up to more than that of the unit."""
+    while True:
+        await asyncio.sleep(5)
+        if agent.is_stopping_tasks:
+            notifier.extend_timeout(60)

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Coroutine, Iterable
 from typing import Any
 
+from daemon.aio.scope import Scope
+
 
 def fail(future: asyncio.Future[Any], error: BaseException) -> None:
     """Set the error, unless the future is done.
@@ -32,9 +34,9 @@ async def first(*waits: Awaitable[Any]) -> Any:
 
 async def all_or_cancel(work: Iterable[Coroutine[Any, Any, None]]) -> None:
     """Run all of it. The first error cancels the rest, and is raised as it is when that has ended."""
-    try:
-        async with asyncio.TaskGroup() as group:
-            for each in work:
-                group.create_task(each)
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None
+    async with Scope("parts", on_failure=lambda name, error: None) as scope:
+        tasks = [scope.spawn(each, "part") for each in work]
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
+        for task in tasks:
+            if task.done():
+                task.result()

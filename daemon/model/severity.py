@@ -25,10 +25,10 @@ class Severity(StrEnum):
 
 _WORDS = {
     Severity.OK: "healthy active running ready passing successful success alive eligible stable leader",
-    Severity.TRANSIENT: "pending deploying starting initializing canary queued waiting deleting",
+    Severity.TRANSIENT: "pending deploying starting initializing canary queued waiting deleting incoming offline",
     Severity.WARNING: "degraded restarting reverted draining ineligible paused warning unknown disconnected "
-    "quarantined disk-full held suspect promotable",
+    "quarantined disk-full held suspect promotable found unfilled",
     Severity.CRITICAL: "failed blocked unhealthy unavailable failing failure down lost abandoned critical",
-    Severity.INACTIVE: "complete idle stopped dead left canceled cancelled removed unchecked",
+    Severity.INACTIVE: "complete idle stopped dead left canceled cancelled removed unchecked superseded",
 }
 SEVERITY_OF = {word: severity for severity, words in _WORDS.items() for word in words.split()}

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 
 from daemon.aio.retry import backoff_s
+from daemon.aio.signal import Signal
 from daemon.api.nodes import (
     NODE_HEARTBEAT,
     NODE_REGISTER,
@@ -26,7 +27,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.node import Node
 from daemon.node.ports import ServerPort
-from daemon.rpc.timeouts import BEAT_S, NODE_BEAT_CALL_S, NODE_REGISTER_CALL_S
+from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, NODE_BEAT_CALL_S, NODE_REGISTER_CALL_S
 from daemon.rpc.write_ids import WriteIds
 
 log = logging.getLogger("encamp.node")
@@ -65,6 +66,7 @@ class Heartbeat:
         self._write_ids = WriteIds(f"{self._random.getrandbits(64):016x}")
         self._interval_s = BEAT_S
         self._accepted_at = time.monotonic()
+        self._accepted = Signal()
         #: since when the servers say that another agent is this node; 0: they do not say so.
         self._refused_at = 0.0
         #: set after a server has accepted the registration and the first heartbeat.
@@ -86,6 +88,13 @@ class Heartbeat:
         """Seconds since a server accepted a heartbeat, or since the start. The part of a heartbeat interval beyond
         BEAT_S does not count."""
         return time.monotonic() - self._accepted_at
+
+    async def reaches_leader(self) -> bool:
+        """Send a heartbeat now, and say whether it is accepted in time."""
+        if self.silent_s > EXPIRY_S:
+            return False
+        self._changed.set()
+        return await self._accepted.wait_past(self._accepted.value, 2 * NODE_BEAT_CALL_S)
 
     async def run(self) -> None:
         """Register and send heartbeats for ever."""
@@ -145,6 +154,7 @@ class Heartbeat:
         self._on_answer(answer)
         self._interval_s = answer.heartbeat_ttl_ns / NS_PER_S
         self._accepted_at = time.monotonic() + max(0.0, self._interval_s - BEAT_S)
+        self._accepted.notify()
         self.ready.set()
         return answer
 

@@ -68,6 +68,10 @@ class Shutdown:
             running=sum(not runner.is_at_rest for runner in self._runners.values()),
         )
 
+    @property
+    def is_stopping_tasks(self) -> bool:
+        return self._suspension is not None and not self._is_over.is_set()
+
     async def stop_tasks(self) -> None:
         """Returns when all have stopped, or have had their time."""
         self._begin()

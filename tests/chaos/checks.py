@@ -120,5 +120,7 @@ def _false_alarms(timeline: Timeline) -> Iterator[Violation]:
 def _has_cause(timeline: Timeline, message: Message) -> bool:
     if any(step.is_fault or message.job in step.alerts for step in timeline.steps_until(message.time_s)):
         return True
-    outages = timeline.outages(message.job)
+    outages = list(timeline.outages(message.job))
+    if message.job == "shop" and message.id.endswith("/errors"):
+        outages += timeline.outages("db")  # the orders pass through the shop's route
     return any(outage.start_s <= message.time_s and outage.seconds >= NOTICEABLE_S for outage in outages)

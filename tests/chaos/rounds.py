@@ -38,9 +38,9 @@ OPERATIONS = {
     **_actions("nodes", operations.drain, operations.rebalance),
     **_actions("nodes db notes", operations.evacuate),
     **_actions("nodes machines", operations.reboot),
-    **_actions("db", operations.move, operations.backup, operations.restore),
+    **_actions("db", operations.move, operations.backup),
     **_actions("room", operations.compete),
-    **_actions("room db", operations.crowded_backup),
+    **_actions("room db", operations.crowded_backup, operations.restore),
     **_actions("notes", operations.edit_compose, operations.musl_image, operations.private_port),
 }
 FAULTS = {

@@ -131,6 +131,46 @@ async def with_identity(user, **of_group):
     await user.until_deployed()
 
 
+@thorough
+@pytest.mark.parametrize("after_boot", [False, True])
+@story(dataclasses.replace(DATABASE, has_variable=False))
+async def test_a_task_without_attempts_restarts_also_just_after_the_servers_have_gone(user, after_boot):
+    job = service_job(dataclasses.replace(user.app, release=7))
+    group = replace(job.task_groups[0], restart_policy=RestartPolicy(attempts=0))
+    await user.run_job(replace(job, task_groups=(group,)))
+    await user.until_deployed()
+    node = user.node_of(user.app, 0)
+    user.cluster.servers[0].machine.kill(power_cut=True)
+    if after_boot:
+        node.reboot()
+        boot(user, node)
+        await user.until(lambda: user.tasks, 5)
+    user.tasks[0].end(ExitResult(exit_code=1))
+    await user.until(lambda: user.tasks, 30)
+
+
+@thorough
+@story(DATABASE)
+async def test_after_a_boot_a_main_task_waits_for_its_prestart_sidecar(user):
+    job = service_job(dataclasses.replace(user.app, release=7))
+    (group,) = job.task_groups
+    (main,) = group.tasks
+    sidecar = replace(
+        main, name="sidecar", volume_mounts=(), lifecycle=Lifecycle(hook="prestart", sidecar=True)
+    )
+    await user.run_job(
+        replace(job, task_groups=(replace(group, tasks=(replace(main, templates=()), sidecar)),))
+    )
+    await user.until_deployed()
+    node = user.node_of(user.app, 0)
+    cut_all_power(user)
+    boot(user, node)
+    await asyncio.sleep(30)
+    assert not user.tasks
+    boot(user, *user.cluster.servers)
+    await user.until(lambda: user.tasks, 20)
+
+
 @story(DATABASE, plan="mixed")
 async def test_after_a_boot_one_server_is_enough_and_a_leader_is_asked_again(user):
     await with_identity(user)

@@ -96,7 +96,7 @@ class Telemetry:
             return
         self._told_at_s = now_s
         if not self._is_up:
-            self._notifier.starting(START_S)
+            self._notifier.extend_timeout(START_S)
             return
         try:
             self._notifier.status(self.summary())

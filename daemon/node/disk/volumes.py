@@ -174,7 +174,8 @@ def _bind(mount: Mount, parent: Folder, name: str) -> None:
     try:
         with parent.make(name, 0o755) as target:
             if mounts.mount_of(target) != mounts.mount_of(parent):
-                if os.path.samestat(os.fstat(target.fd), os.stat(mount.host_path)):
+                wanted = os.stat(mount.host_path)  # path: no task can replace the root of a volume
+                if os.path.samestat(os.fstat(target.fd), wanted):
                     return
                 mounts.unmount(target)  # a restore has given the volume another directory
     except NotADirectoryError:

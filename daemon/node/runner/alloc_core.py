@@ -130,7 +130,7 @@ class AllocCore:
             case i.Begin():
                 return self._begin(input, now_ns)
             case i.Resume():
-                return self._resume(now_ns)
+                return self._resume(input, now_ns)
             case i.PredecessorDone():
                 return self._prepare() if phase == AllocPhase.WAITING else []
             case i.Prepared():
@@ -256,7 +256,7 @@ class AllocCore:
             effects.append(SetTimer(timer=Timer.HEALTH_DEADLINE, at_ns=self.record.health_deadline_ns))
         return effects
 
-    def _resume(self, now_ns: int) -> list[Effect]:
+    def _resume(self, input: i.Resume, now_ns: int) -> list[Effect]:
         match self.record.phase:
             case AllocPhase.WAITING:
                 return [AwaitPredecessor()]
@@ -274,7 +274,7 @@ class AllocCore:
         if self.record.phase == AllocPhase.DELAYING:
             effects.append(SetTimer(timer=Timer.GROUP_DELAY, at_ns=self.record.delay_until_ns))
         for task in self.tasks.values():
-            effects += task.resume()
+            effects += task.resume(rebooted=input.rebooted)
         return effects
 
     def _stop(self, input: i.Stop, now_ns: int) -> list[Effect]:
@@ -523,6 +523,6 @@ def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[lis
 
 def fail(tasks: Iterable[TaskCore], failure: i.CheckFailed, now_ns: int) -> list[Effect]:
     """Stop the running tasks that a failing check belongs to, as if they had failed."""
-    running = [task for task in tasks if task.record.phase == Phase.RUNNING]
+    running = [task for task in tasks if task.is_running]
     affected = [task for task in running if failure.task in ("", task.spec.name)]
     return [effect for task in affected for effect in task.step(i.Fail(reason=failure.reason), now_ns)]

@@ -71,6 +71,7 @@ class AllocRunner:
         self.layout = AllocLayout(deps.alloc_dir, placed.alloc.id, chrooted)
         self.core = AllocCore(self._spec(placed), record)
         self._restored = record is not None
+        self._has_rebooted = self._restored and deps.rebooted
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
         self._timers = Timers(self._timer)
@@ -223,9 +224,11 @@ class AllocRunner:
                 # an older agent may have left the directory open to other users
                 await self._setup.tear_down(self.placed)
             else:
-                for name in self.core.tasks:
+                for name, task in self.core.tasks.items():
                     context = TaskContext(name, lambda: self.placed, self.layout, self._deps, self.post)
-                    self._task_runners[name] = TaskRunner(context, self._scope, self.confirmed)
+                    self._task_runners[name] = TaskRunner(
+                        context, self._scope, self.confirmed, task.needs_leader
+                    )
                 self._inputs.appendleft(self._first_input())
                 self._woken.set()
                 while not self.done.is_set():
@@ -241,7 +244,8 @@ class AllocRunner:
 
     def _first_input(self) -> i.AllocInput:
         if self._restored:
-            return i.Resume()
+            rebooted, self._has_rebooted = self._has_rebooted, False
+            return i.Resume(rebooted=rebooted)
         return i.Begin(waits=self._setup.must_wait(self.placed))
 
     async def _step(self) -> None:

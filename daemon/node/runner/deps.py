@@ -84,5 +84,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     has_run: Callable[[Placed, str], bool] = lambda placed, task: False
     #: whether no leader has responded for a while.
     is_cut_off: Callable[[], bool] = lambda: False
+    #: asks now, for a decision that cannot be taken back.
+    reaches_leader: Callable[[], Awaitable[bool]] = lambda: asyncio.sleep(0, True)
     #: see `Allocations`.
     drained_namesake: Callable[[Placed], str] = lambda placed: ""

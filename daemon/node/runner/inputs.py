@@ -178,6 +178,8 @@ class Begin(Input, frozen=True, kw_only=True):
 class Resume(Input, frozen=True, kw_only=True):
     """First input of an allocation that was restored from disk."""
 
+    rebooted: bool = False
+
 
 class PredecessorDone(Input, frozen=True, kw_only=True):
     """The allocations that had to end first have ended, and nothing is left of them."""

@@ -43,8 +43,9 @@ class After(StrEnum):
     NOTHING = ""
     DEAD = "dead"
     BACKOFF = "backoff"
+    #: only in records of older versions.
     LAUNCH = "launch"
-    #: a user restarts it: it waits until it may start, as before its first start.
+    #: a user or a reboot restarts it: it waits until it may start, as before its first start.
     AGAIN = "again"
     #: a check has failed too often: this attempt counts as failed, whatever its exit code is.
     FAILED = "failed"

@@ -58,11 +58,27 @@ class TaskCore:
     def __init__(self, spec: TaskSpec, record: TaskRecord) -> None:
         self.spec = spec
         self.record = record
+        #: the machine was rebooted, and the task has not been seen running since, whatever its record says.
+        self._predates_boot = False
 
     @property
     def has_started(self) -> bool:
-        """True when it has run since it was first allowed to start, or since a restart has stopped it."""
+        """True when it has run since it was first allowed to start, or since a restart or a reboot has stopped it."""
+        if self._predates_boot and self.record.phase != Phase.DEAD:
+            return False
         return bool(self.record.state.started_at_ns) and not self.record.is_anew
+
+    @property
+    def is_running(self) -> bool:
+        return self.record.phase == Phase.RUNNING and not self._predates_boot
+
+    def needs_leader(self) -> bool:
+        """Whether a failure now may end the allocation, so that only the servers could bring its work back."""
+        policy, record = self.spec.policy, self.record
+        ended_by_boot = self._predates_boot and record.phase == Phase.RUNNING
+        if record.killed or self._comes_again or ended_by_boot:
+            return False
+        return self.spec.is_rescheduled and policy.mode != "delay" and record.window.count >= policy.attempts
 
     def step(self, input: i.TaskInput, now_ns: int) -> list[Effect]:
         """Handle one input.
@@ -85,8 +101,20 @@ class TaskCore:
             )
         return move(self, input, now_ns)
 
-    def resume(self) -> list[Effect]:
+    def _await_turn(self) -> None:
+        """After a reboot, the tasks start in the order of their lifecycle hooks, also those that were on their way."""
+        self._predates_boot = True
+        if self.record.phase == Phase.BACKOFF:
+            self._wait_again()
+        elif self.record.phase == Phase.STARTING:
+            self._phase(Phase.ABORTING, after=After.AGAIN)
+        elif self.record.after in (After.LAUNCH, After.BACKOFF):
+            self._set(after=After.AGAIN)
+
+    def resume(self, *, rebooted: bool = False) -> list[Effect]:
         """The effects that continue a task which was restored from disk."""
+        if rebooted:
+            self._await_turn()
         record = self.record
         match record.phase:
             case Phase.STARTING:
@@ -200,6 +228,7 @@ class TaskCore:
         return self._start(now_ns)
 
     def _launched(self, input: i.Launched, now_ns: int) -> list[Effect]:
+        self._predates_boot = False
         aborting = self.record.phase == Phase.ABORTING
         self._phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
         self._event(task_events.started(now_ns))
@@ -222,6 +251,7 @@ class TaskCore:
         return []
 
     def _recovered(self, _input: i.Recovered, now_ns: int) -> list[Effect]:
+        self._predates_boot = False
         if self.record.phase in (Phase.STOPPING, Phase.RESTARTING):
             return [self._stop_effect()]
         if self.record.phase == Phase.DELAYING:
@@ -232,11 +262,13 @@ class TaskCore:
         if not input.rebooted or self.record.phase not in (Phase.RUNNING, Phase.RESTARTING):
             result = ExitResult(error=input.message)
             return self._exited(i.Exited(attempt=input.attempt, result=result, jitter=input.jitter), now_ns)
-        return self._restarted(now_ns, input.message, After.AGAIN if self._comes_again else After.LAUNCH)
+        return self._restarted(now_ns, input.message)
 
-    def _restarted(self, now_ns: int, why: str, after: After) -> list[Effect]:
-        """Start again without asking the restart policy."""
-        self._phase(Phase.ENDING, after=after, handle=None, other_restarts=self.record.other_restarts + 1)
+    def _restarted(self, now_ns: int, why: str) -> list[Effect]:
+        """Start again in its turn, without asking the restart policy."""
+        self._phase(
+            Phase.ENDING, after=After.AGAIN, handle=None, other_restarts=self.record.other_restarts + 1
+        )
         self._event(task_events.restarting(now_ns, 0, why, self.record.other_restarts))
         self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
         return [self._destroy()]
@@ -251,7 +283,7 @@ class TaskCore:
         # work, so its policy decides
         is_unfinished = self.spec.on_success or (self.spec.is_repeatable and not input.result.successful)
         if input.rebooted and is_unfinished and self.record.phase == Phase.RUNNING:
-            return self._restarted(now_ns, task_events.REBOOTED, After.LAUNCH)
+            return self._restarted(now_ns, task_events.REBOOTED)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)
         self._event(
@@ -271,7 +303,7 @@ class TaskCore:
             effects.append(CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY))
         if self._comes_again:
             reason = task_events.restart_reason(self.record.state)
-            return [*effects, *self._restarted(now_ns, reason, After.AGAIN)]
+            return [*effects, *self._restarted(now_ns, reason)]
         effects.append(self._destroy())
         if self.record.killed:
             if isinstance(input, i.Exited):

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -49,14 +49,20 @@ _QUEUE_MAX = 64
 SPACE_WAIT_S = 60.0
 #: how long a start waits for a server to confirm that a restored batch allocation has not completed already.
 _CONFIRM_WAIT_S = 30.0
+#: a task that has not ended this long after it was found has survived the boot.
+_SURVIVAL_S = 10.0
 
 
 class TaskRunner:
     """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
 
-    def __init__(self, context: TaskContext, scope: Scope, confirmed: asyncio.Event) -> None:
+    def __init__(
+        self, context: TaskContext, scope: Scope, confirmed: asyncio.Event, needs_leader: Callable[[], bool]
+    ) -> None:
         self._confirmed = confirmed
         self.context = context
+        #: whether a failure now would leave it to the servers to replace the allocation.
+        self._needs_leader = needs_leader
         self._name = context.name
         self._layout = context.layout
         self._deps = context.deps
@@ -161,11 +167,17 @@ class TaskRunner:
         ):
             # whatever the driver has made of the error, it may pass
             answer = replace(answer, recoverable=True)
+        if isinstance(answer, i.LaunchFailed) and answer.recoverable:
+            answer = replace(answer, is_cut_off=await self._is_cut_off())
         self._answered = attempt
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
             self._running(attempt, recovered=False)
         self._post(answer)
+
+    async def _is_cut_off(self) -> bool:
+        """The servers may have gone a moment ago, so a task gives up only after a leader has responded."""
+        return self._needs_leader() and not await self._deps.reaches_leader()
 
     def _running(self, attempt: int, *, recovered: bool) -> None:
         driver, id_ = self.driver(), self.id_of(attempt)
@@ -237,15 +249,15 @@ class TaskRunner:
             attempt=attempt,
             message=self.context.redact(message),
             jitter=self._deps.random_.random(),
-            is_cut_off=self._deps.is_cut_off(),
             **fields,
         )
 
     # end
 
-    def _wait_for_end(self, attempt: int, *, rebooted: bool = False) -> None:
+    def _wait_for_end(self, attempt: int, *, rebooted: bool = False) -> asyncio.Task[None]:
         self._end_wait()
         self._waiter = self._scope.spawn(self._watch(attempt, rebooted), f"{self._name}/wait")
+        return self._waiter
 
     def _end_wait(self) -> None:
         self.hooks.cancel_poststart()
@@ -286,7 +298,7 @@ class TaskRunner:
                 stderr=stderr,
                 memory_limit_mb=given.memory_max_mb or given.memory_mb if given else 0,
                 rebooted=rebooted,
-                is_cut_off=self._deps.is_cut_off(),
+                is_cut_off=await self._is_cut_off(),
                 jitter=self._deps.random_.random(),
             )
         )
@@ -327,9 +339,13 @@ class TaskRunner:
                 log.exception("recovering task %s failed", self.id_of(attempt))
                 self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
                 return
-        self._post(i.Recovered(attempt=attempt))
-        self._wait_for_end(attempt, rebooted=self._deps.rebooted)
+        waiter = self._wait_for_end(attempt, rebooted=self._deps.rebooted)
         self._running(attempt, recovered=True)
+        if self._deps.rebooted:
+            # an engine also knows its dead containers. Only a task on another machine can have survived
+            await asyncio.wait([waiter], timeout=_SURVIVAL_S)
+        if not waiter.done():
+            self._post(i.Recovered(attempt=attempt))
 
     def _is_final(self, error: DriverError) -> bool:
         """Whether the driver's answer is reliable. It is not while the driver cannot work (no supervisor, no

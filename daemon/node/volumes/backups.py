@@ -22,7 +22,8 @@ from daemon.model.volume import DynamicVolume, Step, VolumeOperation
 from daemon.node.volumes import directories
 from daemon.node.volumes.actions import run_action
 from daemon.node.volumes.mirror import TICK_NS
-from daemon.node.volumes.site import Site, Volumes
+from daemon.node.volumes.pause import Volumes
+from daemon.node.volumes.site import Site
 from daemon.restic.client import Progress, Restic, ResticError
 
 log = logging.getLogger("encamp.volumes")
@@ -173,9 +174,13 @@ class Backups:
         self._may_pause = False
         for member in self._members.values():
             await self._path(member)
+        pause = self._volumes.new_pause([member.record for member in self._members.values()])
         try:
-            async with self._volumes.paused([member.record for member in self._members.values()]):
+            try:
+                await pause.begin()
                 await self._each(partial(self._back_up, Step.PAUSED_BACKUP))
+            finally:
+                pause.end()
         except (Conflict, OSError):
             await self._each(self._forget_stored)
             raise

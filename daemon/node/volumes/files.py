@@ -95,16 +95,16 @@ def _below(folder: Folder, path: Names, after: Names, mount: str) -> Iterator[tu
 
 def sizes(folder: Folder, depth: int = DEPTH_MAX) -> Generator[os.stat_result]:
     """What `stat` says of each regular file. It is several times faster than `walk`."""
-    with os.scandir(folder.fd) as entries:
-        for entry in entries:
-            try:
-                if entry.is_file(follow_symlinks=False):
-                    yield entry.stat(follow_symlinks=False)
-                elif depth and entry.is_dir(follow_symlinks=False):
-                    with folder.folder(entry.name) as below:
-                        yield from sizes(below, depth - 1)
-            except _VANISHED:
-                continue
+    for name in folder.names():
+        try:
+            facts = folder.look(name)
+            if stat.S_ISREG(facts.st_mode):
+                yield facts
+            elif depth and stat.S_ISDIR(facts.st_mode):
+                with folder.folder(name) as below:
+                    yield from sizes(below, depth - 1)
+        except _VANISHED:
+            continue
 
 
 def inode_of(facts: os.stat_result) -> str:
@@ -209,7 +209,7 @@ def set_plain_metadata(fd: int, entry: FileEntry) -> bool:
     if os.geteuid() == 0:
         os.fchown(fd, entry.uid, entry.gid)
     os.fchmod(fd, stat.S_IMODE(entry.mode))
-    os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))
+    os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))  # path: none, a descriptor
     return True
 
 

@@ -228,17 +228,12 @@ class VolumeManager:
             volume.outcome = outcome
             volume.changed.notify()
 
-    @asynccontextmanager
-    async def paused(self, records: Sequence[DynamicVolume]) -> AsyncIterator[None]:
-        """Within the block, no task uses these volumes. Raises: Conflict."""
+    def new_pause(self, records: Sequence[DynamicVolume]) -> Pause:
+        """The caller begins and ends it."""
         pause = Pause(self._site, records)
         for record in records:
             self._known(record.storage_id).pause = pause
-        try:
-            await pause.begin()
-            yield
-        finally:
-            pause.end()
+        return pause
 
     async def take_offline(self, storage_id: str) -> None:
         """Pause the users until the volume's move or restore has ended. Raises: Conflict, sqlite3.Error."""

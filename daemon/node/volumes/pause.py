@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from typing import Protocol
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
@@ -85,3 +86,15 @@ class Pause:
         self.is_over.set()
         users, self._users = self._users, []
         self._site.order.resume_paused(users, self._key)
+
+
+class Volumes(Protocol):
+    """What steps need from the manager."""
+
+    def record(self, storage_id: str) -> DynamicVolume: ...
+
+    async def path(self, storage_id: str) -> str: ...
+
+    def new_pause(self, records: Sequence[DynamicVolume]) -> Pause: ...
+
+    async def take_offline(self, storage_id: str) -> None: ...

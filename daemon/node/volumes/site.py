@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Protocol
@@ -45,18 +44,6 @@ class Order(Protocol):
     def first_to_stop(self, runners: Sequence[Any]) -> Sequence[User]: ...
 
     def resume_paused(self, runners: Sequence[Any], key: str) -> None: ...
-
-
-class Volumes(Protocol):
-    """What steps need from the manager."""
-
-    def record(self, storage_id: str) -> DynamicVolume: ...
-
-    async def path(self, storage_id: str) -> str: ...
-
-    def paused(self, records: Sequence[DynamicVolume]) -> AbstractAsyncContextManager[None]: ...
-
-    async def take_offline(self, storage_id: str) -> None: ...
 
 
 @dataclass(frozen=True)

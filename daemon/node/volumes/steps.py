@@ -32,8 +32,8 @@ from daemon.model.errors import (
 from daemon.model.volume import DynamicVolume, Step
 from daemon.node.volumes.backups import Backups
 from daemon.node.volumes.mirror import Mirror, batches
-from daemon.node.volumes.pause import await_ends
-from daemon.node.volumes.site import Site, Volumes
+from daemon.node.volumes.pause import Volumes, await_ends
+from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
 

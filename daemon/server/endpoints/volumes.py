@@ -187,7 +187,7 @@ class VolumeEndpoints:
         )
         if (row := stored_repository(state, volume)) is None:
             return summary
-        problem = row.error or row.shrinkage or row.warning
+        problem = self._backup_problem(volume) or row.error or row.shrinkage or row.warning
         return replace(
             summary, snapshots=len(row.snapshots), last_backup_ns=row.newest_ns, backup_problem=problem
         )
@@ -207,8 +207,6 @@ class VolumeEndpoints:
                 if (each.namespace, each.copy_of) == volume.key[:2] and each.superseded_by
             )
             row = stored_repository(state, volume)
-            node = state.node(volume.node_id)
-            lacks_restic = volume.backup and node and RESTIC_ATTRIBUTE not in node.attributes
             return api.VolumeResponse(
                 bound_jobs=tuple(state.volumes.bound_jobs(volume)),
                 done_bytes=sum(done for done, _ in parts),
@@ -220,9 +218,7 @@ class VolumeEndpoints:
                 ),
                 superseded=tuple(each.name for each in sorted(copies, key=lambda each: each.modify_index)),
                 repository=replace(row, secret=None) if row else None,
-                backup_problem=f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
-                if lacks_restic
-                else "",
+                backup_problem=self._backup_problem(volume),
                 backed_up_with=tuple(each.name for each in backed_up_together(state, volume)[1:]),
                 index=volume.modify_index,
                 volume=self._shown(volume),
@@ -277,6 +273,12 @@ class VolumeEndpoints:
         evaluations = (context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else ()
         command = VolumeClaimRemove(time_ns=context.clock.now_ns(), claim=claim, evaluations=evaluations)
         return Empty(index=(await context.propose(command)).index)
+
+    def _backup_problem(self, volume: DynamicVolume) -> str:
+        node = self._context.state.node(volume.node_id)
+        if volume.backup is None or node is None or RESTIC_ATTRIBUTE in node.attributes:
+            return ""
+        return f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
 
     def _progress(self, operation_id: str, volume: DynamicVolume) -> Collection[tuple[int, int]]:
         with suppress(NotLeader):

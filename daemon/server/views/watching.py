@@ -214,7 +214,7 @@ class Views:
             return None
         names = filter(rights.has_any, self._context.state.scopes.namespaces())
         found = {name: tuple(rights.in_namespace(name)) for name in names}
-        return {"": tuple(filter(rights.has, ("node:read", "node:write"))), **found}
+        return {"": tuple(filter(rights.has, ("node:read", "node:write", "operator:write"))), **found}
 
     def _counts_for(self, rights: Rights) -> Counts:
         if rights not in self._counts:

@@ -7,6 +7,8 @@ another node, does that.
 
 from __future__ import annotations
 
+from collections import defaultdict
+
 from daemon.model.alloc import NODE_LOST, Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
@@ -21,10 +23,12 @@ def withdraw_dismissed(draft: Draft) -> None:
     silent = tables.services.silent
     for key in sorted(_affected_jobs(draft)):
         job = tables.jobs.get(key)
-        newest: dict[tuple[str, str], int] = {}
+        newest: defaultdict[tuple[str, str], int] = defaultdict(int)
         for other in tables.allocs.by_job(key, brief=True):
-            slot = _slot(job, other)
-            newest[slot] = max(newest.get(slot, 0), other.create_index)
+            # a canary has the name of an instance, but does not replace it before its promotion
+            if not other.is_canary:
+                slot = _slot(job, other)
+                newest[slot] = max(newest[slot], other.create_index)
         for alloc_id in sorted(silent[key]):
             alloc = tables.allocs.bare(alloc_id)
             if job is None or alloc is None or _is_dismissed(draft, job, alloc, newest[_slot(job, alloc)]):

@@ -39,7 +39,7 @@ def test_each_state_is_one_message(systemd: Listening) -> None:
     environment = {"NOTIFY_SOCKET": str(systemd.path), "PATH": "/bin"}
     notifier = Notifier(environment)
     assert environment == {"PATH": "/bin"}
-    notifier.starting(120)
+    notifier.extend_timeout(120)
     notifier.ready()
     notifier.status("two\nlines")
     notifier.status("two\nlines")

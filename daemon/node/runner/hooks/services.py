@@ -19,7 +19,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.records import AllocPhase, Phase
+from daemon.node.runner.records import AllocPhase
 from daemon.node.runner.specs import AllocSpec, Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import CheckChange, Checks
@@ -108,10 +108,10 @@ class ServiceHook:
     def _is_registered(self, registration: Registration) -> bool:
         record = self._core.record
         is_restarting = record.restart is not None and record.restart.is_whole
-        is_due = record.phase == AllocPhase.RUNNING and not is_restarting and not self._core.is_suspended
+        is_due = record.phase == AllocPhase.RUNNING and not is_restarting and self._core.may_start_tasks
         if registration.instance.task:
             task = self._core.tasks[registration.instance.task]
-            is_due = task.record.phase == Phase.RUNNING and (is_due or not task.spec.leaves_with_group)
+            is_due = task.is_running and (is_due or not task.spec.leaves_with_group)
             is_due = is_due and not (is_restarting and task.spec.has_own_routes)
         if is_due and registration.fault:
             # the task had started before an update or a template changed the value, which may be a secret
@@ -132,7 +132,7 @@ class ServiceHook:
         if not self._is_registered(registration):
             return False
         tasks = [task for task in self._core.tasks.values() if task.spec.role == Role.MAIN]
-        return bool(registration.instance.task) or all(task.record.phase == Phase.RUNNING for task in tasks)
+        return bool(registration.instance.task) or all(task.is_running for task in tasks)
 
     def _with_address(self, registration: Registration) -> ServiceInstance | None:
         """The instance with its address; None if it needs the task's own address and the task has none."""
