@@ -213,7 +213,7 @@ class Checkers:
             names = Counter(
                 alloc.name
                 for alloc in live
-                if alloc.id not in overlapped and not _is_canary(alloc) and not _may_be_double(job, alloc)
+                if alloc.id not in overlapped and not _is_canary(alloc) and not _may_be_double(state, alloc)
             )
             double = [name for name, count in names.items() if count > 1]
             if double:
@@ -278,10 +278,14 @@ def _begins(old, new):
     return new is not None and (old is None or (old.terminal and not new.terminal))
 
 
-def _may_be_double(job, alloc):
+def _may_be_double(state, alloc):
     """Until the next look a replacement may stand beside what has come back into sight, or a canary just promoted."""
-    group = job.group(alloc.task_group)
+    group = state.job(alloc.namespace, alloc.job_id).group(alloc.task_group)
     if group is None or alloc.client_status == ClientStatus.UNKNOWN:
+        return True
+    # a newer version without canaries may have been registered since the promotion
+    deployment = state.deployment(alloc.deployment_id) if alloc.deployment_id else None
+    if deployment and any(alloc.id in each.placed_canaries for each in deployment.task_groups.values()):
         return True
     return group.disconnect is not None or (group.update is not None and group.update.canary > 0)
 

@@ -188,12 +188,14 @@ async def test_a_replacement_that_lacks_its_variable(user, replacement):
 
 @thorough
 @story(DATABASE)
-async def test_a_database_that_lacks_its_variable_after_a_backup(user):
+async def test_a_database_that_lacks_its_variable_when_it_is_replaced(user):
     on_call = await OnCall.begin(user)
-    # this is about the report; the checker of backups would object to the outage itself
-    user.observer.on_sample.clear()
     await purge_variable(user)
+    # the paused task keeps its rendered template, so a backup is harmless
     await back_up(user)
+    await asyncio.sleep(180)
+    assert not on_call.alerts
+    await stop_allocation(user)
     await on_call.is_told(JOB, "Missing: variable", severity="critical")
 
 

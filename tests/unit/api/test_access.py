@@ -94,6 +94,8 @@ Backup.Password                     host-volume-export           operator
 BackupTarget.Delete                 cluster:manage               operator
 BackupTarget.Get                    operator:read                operator reader
 BackupTarget.List                   operator:read                operator reader
+BackupTarget.TakeOver               cluster:manage               operator
+BackupTarget.Test                   cluster:manage               operator
 BackupTarget.Upsert                 cluster:manage               operator
 ClientStats.ReadUsage               -
 ClientStats.Stats                   node:read                    operator reader
@@ -131,8 +133,10 @@ HTTPS.Root                          status:read                  operator reader
 HTTPS.Rotate                        cluster:manage               operator
 HTTPS.Sign                          -                            node
 HTTPS.Watch                         -                            node
+HostVolume.Accept                   host-volume-restore          operator
 HostVolume.Backup                   host-volume-create           operator
 HostVolume.Cancel                   host-volume-create           operator
+HostVolume.Confirm                  host-volume-delete           operator
 HostVolume.Delete                   host-volume-delete           operator
 HostVolume.DeleteClaim              host-volume-delete           operator
 HostVolume.Export                   host-volume-export           operator
@@ -144,6 +148,7 @@ HostVolume.Move                     host-volume-move             operator
 HostVolume.Put                      host-volume-create           operator
 HostVolume.Release                  register-job                 operator
 HostVolume.Restore                  host-volume-restore          operator
+HostVolume.Summaries                host-volume-read             operator reader
 Intention.Check                     read-intentions              operator reader
 Intention.Delete                    write-intentions             operator
 Intention.List                      read-intentions              operator reader
@@ -209,6 +214,7 @@ Node.ReadSources                    -                            node
 Node.Register                       -                            node
 Node.CSIVolume                      -                            node
 Node.ReportCSI                      -                            node
+Node.ReportUnlistedVolume           -                            node
 Node.ReportVolume                   -                            node
 Node.ReportVolumeStep               -                            node
 Node.SignIdentities                 -                            node

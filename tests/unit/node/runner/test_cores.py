@@ -525,6 +525,12 @@ def test_a_stop_under_way_goes_on_after_a_crash():
     assert kinds(core.step(i.Recovered(attempt=1), 0)) == [StopTask]
 
 
+def starts_in_its_turn(core):
+    """Whether the task starts without a restart delay, but not before the lifecycle order admits it."""
+    assert Launch not in kinds(core.step(i.Destroyed(attempt=1), 0))
+    return core.record.phase == Phase.WAITING and Launch in kinds(core.step(i.Admit(), 0))
+
+
 def test_a_task_that_is_gone_after_a_crash_counts_as_failed_but_not_after_a_reboot():
     running = TaskRecord(phase=Phase.RUNNING, attempt=1, handle=handle("web", 1))
     core = TaskCore(TaskSpec(name="web"), running)
@@ -533,7 +539,7 @@ def test_a_task_that_is_gone_after_a_crash_counts_as_failed_but_not_after_a_rebo
     core = TaskCore(TaskSpec(name="web"), running)
     core.step(i.Lost(attempt=1, message="gone", rebooted=True), 0)
     assert core.record.window.count == 0
-    assert kinds(core.step(i.Destroyed(attempt=1), 0)) == [Launch]
+    assert starts_in_its_turn(core)
 
 
 @pytest.mark.parametrize(
@@ -553,7 +559,7 @@ def test_a_service_that_a_power_cut_ended_has_not_failed(rebooted, for_ever, res
     core = TaskCore(TaskSpec(name="web", on_success=for_ever), running)
     core.step(i.Exited(attempt=1, result=result, rebooted=rebooted), 0)
     assert core.record.window.count == failures
-    assert (Launch in kinds(core.step(i.Destroyed(attempt=1), 0))) == (not failures)
+    assert starts_in_its_turn(core) == (not failures)
 
 
 @pytest.mark.parametrize("hook", ["prestart", "poststart"])
@@ -564,7 +570,7 @@ def test_a_lifecycle_task_of_a_service_runs_again_after_a_power_cut(hook, type_,
     spec = task_spec(job, job.task_groups[0], task, max_kill_timeout_ns=None)
     core = TaskCore(spec, TaskRecord(phase=Phase.RUNNING, attempt=1, handle=handle("web", 1)))
     core.step(i.Exited(attempt=1, result=ExitResult(error="unknown"), rebooted=True), 0)
-    assert (Launch in kinds(core.step(i.Destroyed(attempt=1), 0))) == runs_again
+    assert starts_in_its_turn(core) == runs_again
 
 
 def test_illegal_moves_raise_and_late_answers_do_not():

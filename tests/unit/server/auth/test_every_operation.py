@@ -34,11 +34,13 @@ LEAST = {
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke
         Notifier.Compare Notifier.Delete Notifier.Test Notifier.Upsert Ingress.Approve Ingress.SetAcme Ingress.SetUI
+        BackupTarget.Test BackupTarget.TakeOver
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
+        Node.ReportUnlistedVolume
         Agent.SuspendTasks
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad
@@ -79,13 +81,14 @@ LEAST = {
     "delete-service-registration": "Service.Delete",
     "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal Job.Restart",
     "alloc-exec alloc-node-exec": "Allocations.Exec",
-    "host-volume-read": "HostVolume.Get HostVolume.List HostVolume.ListClaims Backup.ListRepositories",
+    "host-volume-read": """HostVolume.Get HostVolume.List HostVolume.ListClaims HostVolume.Summaries
+        Backup.ListRepositories""",
     "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel",
     "host-volume-export": "HostVolume.Export Backup.Password",
     "host-volume-import": "HostVolume.Import",
     "host-volume-move": "HostVolume.Move",
-    "host-volume-restore": "HostVolume.Restore",
-    "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim",
+    "host-volume-restore": "HostVolume.Restore HostVolume.Accept",
+    "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim HostVolume.Confirm",
     "csi-list-volume": "CSIVolume.List",
     "csi-read-volume": "CSIVolume.Get",
     "csi-write-volume": "CSIVolume.Delete CSIVolume.Deregister CSIVolume.Detach CSIVolume.Put",
@@ -119,7 +122,8 @@ OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI
-    Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep""".split()
+    Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
+    Node.ReportUnlistedVolume""".split()
 ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 

@@ -300,7 +300,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             "Region.AcceptAuthority",
             # tests/unit/server/endpoints/test_volume_data.py sends each of these twice
             *(f"HostVolume.{each}" for each in ("Move", "Backup", "Restore", "Cancel", "Release")),
-            *("BackupTarget.Upsert", "BackupTarget.Delete"),
+            *("HostVolume.Accept", "HostVolume.Confirm"),
+            *("BackupTarget.Upsert", "BackupTarget.Delete", "BackupTarget.TakeOver"),
             # and tests/unit/server/alerts/test_alerts.py these
             *(
                 "Notifier.Upsert",
