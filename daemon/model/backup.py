@@ -55,7 +55,9 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     The record is never deleted, because its backups cannot be read without the password in `secret`.
     """
 
-    newer: ClassVar[dict[str, int]] = dict.fromkeys(("details", "shrunk", "warning", "verified_day"), 5)
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("details", "shrunk", "warning", "verified_day", "is_damaged"), 5
+    )
 
     target: str
     folder: str
@@ -77,6 +79,8 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
     warning: str = ""
     #: when a share of the data was last read, in days since 1970.
     verified_day: int = 0
+    #: restic has met corrupt data, which new snapshots may share. Backups read all data until a check passes.
+    is_damaged: bool = False
     create_index: int = 0
     modify_index: int = 0
 
@@ -127,7 +131,7 @@ class BackupRepository(Wire, frozen=True, kw_only=True):
             days = range(today, today + 1)
         else:
             days = range(self.verified_day + 1, today + 1)
-        if len(days) >= _PARTS:
+        if self.is_damaged or len(days) >= _PARTS:
             return ("100%",)
         return tuple(f"{day % _PARTS + 1}/{_PARTS}" for day in days)
 

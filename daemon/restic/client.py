@@ -135,7 +135,8 @@ class Restic:
     async def prepare(self, stall_s: float = 0.0) -> bool:
         """Make sure that the repository can be locked and written. Returns whether it had to be created."""
         stall_s = stall_s or OPEN_S
-        above = os.path.dirname(self._access.location.removeprefix("local:"))
+        folder = self._access.location.removeprefix("local:")
+        above = os.path.dirname(folder)
         # restic would create it, and fill the disk on which a share should be mounted
         if above.startswith("/") and not await asyncio.to_thread(os.path.isdir, above):
             raise ResticError(
@@ -146,6 +147,12 @@ class Restic:
         except ResticError as error:
             if not _MISSING.search(error.message):
                 raise
+            # restic 0.14 would write a new configuration, which cannot read them
+            if folder.startswith("/") and await asyncio.to_thread(_has_snapshots, folder):
+                raise ResticError(
+                    f"the repository {folder} has snapshots, but lacks other files; put its `config` back, or move "
+                    "the directory away"
+                ) from error
             await self._run(_Run(stall_s=stall_s), "init")
             return True
         await self._run(_Run(stall_s=stall_s), "key", "list")
@@ -296,6 +303,10 @@ class Restic:
         if code == 0 or (code == _INCOMPLETE and run.folder):
             return run.result
         raise _failure(access, " ".join(dict.fromkeys(run.errors)) or f"exit code {code}")
+
+
+def _has_snapshots(folder: str) -> bool:
+    return any(Path(folder).glob("snapshots/*"))
 
 
 def _tag_options(tags: Iterable[str]) -> list[str]:

@@ -43,7 +43,7 @@ from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
-from daemon.node.runner.specs import AllocSpec, alloc_spec
+from daemon.node.runner.specs import AllocSpec, Role, alloc_spec
 from daemon.node.runner.status import client_update, news
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
@@ -167,6 +167,11 @@ class AllocRunner:
     def unsuspend(self) -> None:
         if not self.done.is_set():
             self.post(i.Unsuspend())
+
+    @property
+    def runs_prestart_task(self) -> bool:
+        tasks = self.core.tasks.values()
+        return any(each.spec.role is Role.PRESTART and each.record.phase is Phase.RUNNING for each in tasks)
 
     def can_pause(self, *, is_move: bool) -> bool:
         """Otherwise a volume operation waits for its end. Batch work would start over."""

@@ -61,6 +61,8 @@ class Pause:
     async def begin(self, *, starts_over: bool = False, is_move: bool = False) -> None:
         """`starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict."""
         await await_ends(self._site, self._volumes, only_batch=True)
+        if not starts_over:
+            await self._await_prestart_tasks()
         for user in self._site.users_of(self._volumes):
             if not is_move:
                 await user.check_space()
@@ -76,6 +78,15 @@ class Pause:
                     user.pause(self._key, starts_over=starts_over)
             await asyncio.sleep(_POLL_S)
         self.is_complete = True
+
+    async def _await_prestart_tasks(self) -> None:
+        """A migration that is killed leaves its work half done. Nothing stops meanwhile, as it may need the others."""
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + BATCH_S
+        while busy := [each for each in self._site.users_of(self._volumes) if each.runs_prestart_task]:
+            if now_s() > until_s:
+                raise _too_slow(busy[0], BATCH_S)
+            await asyncio.sleep(_POLL_S)
 
     def _active(self) -> list[User]:
         return [each for each in self._site.users_of(self._volumes) if not each.is_paused_by(self._key)]

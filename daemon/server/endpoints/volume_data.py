@@ -118,6 +118,12 @@ class VolumeDataEndpoints:
             raise Conflict(
                 f'volume "{volume.name}" has no identity before its node and all servers are upgraded'
             )
+        for alloc, _ in state.volumes.uses(volume):
+            if any(task.state == "running" for task in alloc.task_states.values()):
+                raise Conflict(
+                    f'job "{alloc.job_id}" still writes to the directory that volume "{volume.name}" had when it '
+                    "started; stop the job, copy the data again, and then accept the copy"
+                )
         return await self._put(
             replace(volume, adoption=Adoption.ACCEPTED, is_unfilled=False, state_description="")
         )

@@ -90,6 +90,14 @@ class VolumeStepEndpoints:
     async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
         assert record.operation is not None
         members = Members(self._context.state, record)
+        if report.step is Step.LIST and (why := members.vanished(report.listings)):
+            # the listing is not stored, so a second attempt is refused too
+            return await self._leader().volumes.end_step(record, report.step, why)
+        for row in members.damaged(report.error):
+            now_ns = self._context.clock.now_ns()
+            await self._context.propose(
+                BackupRepositoryUpdate(time_ns=now_ns, key=row.key, error=report.error, is_damaged=True)
+            )
         for each in members.records:
             if each.storage_id in report.listings:
                 await self._store_listing(each, members.repository(each).key, report)
@@ -112,6 +120,10 @@ class VolumeStepEndpoints:
         )
         if report.step is Step.PRUNE and not report.error:
             command = replace(
-                command, error="", warning=report.warning, verified_day=self._day_of_step(record)
+                command,
+                error="",
+                warning=report.warning,
+                verified_day=self._day_of_step(record),
+                is_damaged=False,
             )
         await self._context.propose(command)

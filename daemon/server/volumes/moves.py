@@ -105,7 +105,18 @@ def backed_up_together(state: State, volume: DynamicVolume) -> list[DynamicVolum
         records = (state.volumes.get(volume.namespace, name, volume.node_id) for name in slot.written)
         return {each.name for each in records if each is not None and each.backup is not None}
 
-    return _linked(state, volume, list(_slots(state, volume.namespace, volume.node_id)), with_backups)[0]
+    linked, _ = _linked(state, volume, list(_slots(state, volume.namespace, volume.node_id)), with_backups)
+    return [each for each in linked if each is volume or each.backup is not None]
+
+
+def _of_purged_jobs(state: State, volume: DynamicVolume) -> set[str]:
+    """The names of the volumes that purged jobs have written together with this one. Bindings outlive their job."""
+    names: set[str] = set()
+    for row in state.table("bindings").values():
+        if row.namespace == volume.namespace and state.job(row.namespace, row.job_id) is None:
+            places = {(each.index, each.node_id) for each in row.bindings if each.is_to(volume)}
+            names.update(each.volume for each in row.bindings if (each.index, each.node_id) in places)
+    return names
 
 
 def _linked(
@@ -120,6 +131,8 @@ def _linked(
             break
         slots, waiting = slots + new, [each for each in waiting if each not in new]
         names.update(*map(names_of, new))
+    if not slots:
+        names |= _of_purged_jobs(state, volume).difference(*map(names_of, waiting))
     others = (
         state.volumes.get(volume.namespace, name, volume.node_id) for name in sorted(names - {volume.name})
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
@@ -10,9 +11,11 @@ from daemon.api.volume_data import RepositoryOrder
 from daemon.model.backup import BackupRepository, RepositoryAccess
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.snapshots import OWN_SCHEDULE, Snapshot, of_one_cluster, taken_together
-from daemon.model.volume import BACKUP, DynamicVolume, VolumeOperation
+from daemon.model.volume import BACKUP, RESTORE, DynamicVolume, VolumeOperation
 from daemon.server.volumes.repositories import find_target
 from daemon.state.state import State
+
+_CORRUPT = re.compile("ciphertext verification|invalid data|wrong data|corrupt")
 
 
 class Members:
@@ -46,7 +49,7 @@ class Members:
             order,
             cluster=writer.id,
             tags=(*writer.tags(target.name), f"backup={self._operation.id[:8]}", schedule),
-            parts=row.due_parts(today) if target.verify_data else (),
+            parts=row.due_parts(today) if target.verify_data or row.is_damaged else (),
             append_only=target.append_only,
             keep=keep if self._may_remove() else {},
             removable=writer.removable(target.name, row.listed, schedule),
@@ -76,6 +79,24 @@ class Members:
             )
         return {name: each.id for name, each in found.items()}
 
+    def vanished(self, listings: Mapping[str, Sequence[Snapshot]]) -> str:
+        """Why a restore of the newest snapshots would get older ones, or "". `listings`: by storage id."""
+        if self._operation.kind != RESTORE or self._operation.snapshot:
+            return ""
+        for record in self.records:
+            known, found = self.repository(record).listed, listings.get(record.storage_id)
+            if known and found and found[-1].id != known[-1].id and found[-1].time_ns < known[-1].time_ns:
+                return (
+                    f'the newest snapshot of volume "{record.copy_of}", {known[-1].id}, is missing or damaged in '
+                    f"the target; `-snapshot {found[-1].id}` restores an older one"
+                )
+        return ""
+
+    def damaged(self, error: str) -> list[BackupRepository]:
+        """The repositories in which restic has met corrupt data, by its message."""
+        rows = map(self.repository, self.records)
+        return [row for row in rows if row.folder in error and _CORRUPT.search(error)]
+
     def to_restore(self) -> tuple[dict[str, str], str]:
         """By volume, the snapshots to restore; and a warning. Raises: Conflict, NotFound."""
         wanted, listings = self._operation.snapshot, self._listings()
@@ -88,10 +109,14 @@ class Members:
             each.backup and each.backup.stop_tasks for each in self._all
         )
         chosen = taken_together(listings) if needs_one_moment else {}
-        warning = ""
-        if needs_one_moment and not chosen:
-            warning = "no backup has all of these volumes, so their snapshots are from different moments"
+        # volumes without a pause have schedules of their own, so their last common backup may be very old
         chosen = chosen or {name: own[-1] for name, own in listings.items()}
+        warning = ""
+        if len({each.backup_id or each.id for each in chosen.values()}) > 1:
+            warning = (
+                "each volume gets its newest snapshot, and these are from different moments; -snapshot chooses a "
+                "common backup, if there is one"
+            )
         for record in self.records:
             _require_unsuspicious(self.repository(record), chosen[record.copy_of])
         return {name: each.id for name, each in chosen.items()}, warning

@@ -264,7 +264,7 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
     if snapshots is not None:
         lost_ns = row.newest_ns if row.snapshots and not snapshots else row.lost_ns
         row = replace(row, snapshots=snapshots, lost_ns=lost_ns)
-    for field in ("error", "warning", "verified_day", "shrunk"):
+    for field in ("error", "warning", "verified_day", "shrunk", "is_damaged"):
         if (value := getattr(command, field)) is not None:
             row = replace(row, **{field: value})
     draft.upsert(draft.tables.backup_repositories, row)

@@ -110,7 +110,7 @@ class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
 
     since: ClassVar[int] = OPERATIONS_SINCE
     newer: ClassVar[dict[str, int]] = Command.newer | dict.fromkeys(
-        ("details", "warning", "verified_day", "shrunk"), PAUSES_SINCE
+        ("details", "warning", "verified_day", "shrunk", "is_damaged"), PAUSES_SINCE
     )
 
     key: str
@@ -121,6 +121,7 @@ class BackupRepositoryUpdate(Command, frozen=True, kw_only=True):
     warning: str | None = None
     verified_day: int | None = None
     shrunk: str | None = None
+    is_damaged: bool | None = None
 
 
 class BackupTargetTakeOver(Command, frozen=True, kw_only=True):

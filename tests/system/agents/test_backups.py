@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from daemon.model.volume import Step
 from tests.support.disks import disk
 from tests.system.agents.test_database import running
 
@@ -238,3 +239,76 @@ def test_nodes_tell_a_new_cluster_of_the_volumes_that_its_state_lacks(place):
         site.type("volume", "delete", "-force", "later")
         site.type("volume", "move", "pg")
         assert list(ready()) == ["pg"]
+
+
+@pytest.mark.long
+def test_the_volumes_of_a_purged_job_stay_together(place):
+    with running(place / "c", "127.0.179", nodes=2) as site:
+        deploy(site)
+        site.type("volume", "accept", "pg", fails="still writes")
+        site.type("job", "stop", "-purge", "db")
+        site.type("volume", "restore", "-job", "db", "-snapshot", *stored(site))
+        await_starts(site, 1)
+        site.type("volume", "move", "pg")
+        assert status(site, "pg")["NodeID"] == status(site, "wal")["NodeID"]
+
+
+@pytest.mark.long
+def test_damage_to_a_repository_never_looks_like_success(place):
+    with running(place / "c", "127.0.180", nodes=1) as site:
+        site.target(site.backups, "verify_data = false")
+        create(site, "pg", more='backup { target = "nas" }')
+        (folder(site, "pg") / "rows").write_bytes(os.urandom(100_000))
+        site.type("volume", "backup", "pg")
+        (older,) = stored(site)
+        site.type("volume", "backup", "pg")
+        (newer,) = stored(site) - {older}
+        (repository,) = place.glob("backups/default.pg.*")
+        next(repository.glob(f"snapshots/{newer}*")).unlink()
+        for _ in range(2):
+            site.type("volume", "restore", "pg", fails=f"-snapshot {older}")
+
+        pack = max(repository.glob("data/*/*"), key=lambda path: path.stat().st_size)
+        intact = pack.read_bytes()
+        pack.write_bytes(intact[:500] + bytes(16) + intact[516:])
+        site.type("volume", "restore", "-snapshot", older, "pg", fails="restic failed")
+        site.type("volume", "backup", "pg", fails="may be unusable")
+        pack.write_bytes(intact)
+        site.type("volume", "backup", "pg")
+
+        (repository / "config").unlink()
+        site.type("volume", "backup", "pg", fails="`config`")
+        assert not (repository / "config").exists()
+
+
+MIGRATION = """
+    task "migrate" {
+      driver = "raw_exec"
+      lifecycle { hook = "prestart" }
+      config {
+        command = "/bin/sh"
+        args = ["-c", "mkdir pg/lock && until [ -e pg/go ]; do sleep 0.1; done && sleep 3 && rmdir pg/lock"]
+      }
+      volume_mount {
+        volume = "pg"
+        destination = "/pg"
+      }
+    }
+"""
+
+
+@pytest.mark.long
+def test_a_pause_waits_for_a_prestart_task(place):
+    with running(place / "c", "127.0.181", nodes=1) as site:
+        site.target(site.backups)
+        create(site, "pg")
+        create(site, "wal", more="")
+        path = folder(site, "pg")
+        site.type("job", "run", "-detach", text=JOB.replace('task "db"', MIGRATION + 'task "db"'))
+        site.wait("the migration", (path / "lock").exists)
+        site.type("volume", "backup", "-detach", "pg")
+        site.wait("the pause", lambda: status(site, "pg")["Operation"]["Steps"][0] == Step.PAUSED_BACKUP)
+        (path / "go").touch()
+        site.wait("the main task", (path / "starts").exists)
+        site.wait("the backup", lambda: not status(site, "pg")["Operation"].get("Steps"))
+        assert len(stored(site)) == 1

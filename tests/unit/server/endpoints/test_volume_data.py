@@ -24,6 +24,7 @@ from daemon.model.volume import (
     plugin_attribute,
 )
 from daemon.model.write import WriteId
+from daemon.state.commands import BackupRepositoryUpdate
 from tests.support.aclkit import ask, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job, make_node
@@ -305,6 +306,25 @@ async def test_snapshots_that_have_vanished_from_the_target_are_reported(site):
     await site.report(await site.perform(Step.CHECK), snapshots={})
     await site.perform()
     assert (await site.call(api.VOLUME_GET, id="pg")).repository.lost_ns == 5
+
+
+async def test_accepting_confirming_and_taking_over_can_arrive_twice(site):
+    site.nodes["d"] = await site.kit.node("d", attributes=ATTRIBUTES | {ATTRIBUTE: "5"})
+    await site.volume(node="d", backup=NIGHTLY, is_unfilled=True)
+    await site.call(api.VOLUME_ACCEPT, id="pg")
+    await site.settle()
+    assert site.volumes() == [("pg", "d", "ready")]
+
+    (row,) = (await site.call(api.REPOSITORY_LIST)).repositories
+    context = site.kit.server.context
+    await context.propose(
+        BackupRepositoryUpdate(time_ns=context.clock.now_ns(), key=row.key, shrunk="0123abcd")
+    )
+    await site.call(api.VOLUME_CONFIRM, id="pg")
+    await site.call(api.TARGET_TAKE_OVER, name="offsite")
+    listed = await site.call(api.REPOSITORY_LIST)
+    assert not listed.repositories[0].shrunk
+    assert "offsite" in listed.writer.took_over_ns
 
 
 async def test_a_restore_with_a_misspelt_field_is_refused(site):
