@@ -95,7 +95,7 @@ def await_starts(site, count):
 def deploy(site, target=""):
     site.target(site.backups, target)
     create(site, "pg")
-    create(site, "wal")
+    create(site, "wal", more=f'node_id = "{status(site, "pg")["NodeID"]}"\n{BLOCK}')
     site.type("job", "run", text=JOB)
     await_starts(site, 1)
     (folder(site, "pg") / "rows").write_text("real")

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from daemon.agent.notify import Notifier
+from daemon.agent.run import _ask_for_time
+from tests.support.virtual_time import TestLoop
 
 
 class Listening:
@@ -76,3 +80,12 @@ def test_without_a_listener_nothing_happens(environment: dict[str, str]) -> None
     notifier = Notifier(environment)
     notifier.ready()
     notifier.alive()
+
+
+@pytest.mark.parametrize("is_stopping_tasks", [True, False])
+def test_only_tasks_that_are_stopping_extend_the_timeout_of_a_stop(systemd, is_stopping_tasks):
+    agent = SimpleNamespace(is_stopping_tasks=is_stopping_tasks)
+    asking = _ask_for_time(agent, Notifier({"NOTIFY_SOCKET": str(systemd.path)}))
+    with asyncio.Runner(loop_factory=TestLoop) as runner, pytest.raises(TimeoutError):
+        runner.run(asyncio.wait_for(asking, 12))
+    assert systemd.heard() == (["EXTEND_TIMEOUT_USEC=60000000"] * 2 if is_stopping_tasks else [])

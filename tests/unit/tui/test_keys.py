@@ -26,6 +26,7 @@ from tui.lines import Lines
 from tui.logs import LogsPage
 from tui.page import Page
 from tui.topology import TopologyPage
+from tui.volume_changes import _PREPARE
 
 
 def test_the_registry_is_sound():
@@ -43,7 +44,9 @@ def test_the_registry_is_sound():
         owner = {"grid": Grid, "lines": Lines, "logs": LogsPage, "map": TopologyPage}.get(action.where, Page)
         if action.where:
             assert hasattr(owner, f"action_{action.id}"), action.id
-        if not action.where and not action.command and action.id not in WITH_INPUT:
+        elif action.needs == "host_volume":
+            assert action.id in _PREPARE
+        elif not action.command and action.id not in WITH_INPUT:
             name = f"action_{action.id.partition('(')[0]}"
             assert hasattr(Tui, name) or hasattr(Page, name), action.id
         if action.command:
