@@ -109,12 +109,22 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     removable: tuple[str, ...] = ()
 
 
+class WantedImage(Wire, frozen=True, kw_only=True):
+    """A Docker image that a job needs on the destination; the fields are those of `Driver.pull_image`."""
+
+    job_id: str
+    name: str
+    policy: str
+    namespace: str = ""
+
+
 class StepGrant(Answer, frozen=True, kw_only=True):
     """The leader confirms that a step is current."""
 
     #: for an operation without a `performer`, and for one with.
     access: RepositoryAccess | None = None
     orders: tuple[RepositoryOrder, ...] = ()
+    images: tuple[WantedImage, ...] = ()
 
 
 class UnlistedVolumeRequest(Write, frozen=True, kw_only=True):

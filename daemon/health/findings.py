@@ -437,19 +437,16 @@ def _volume_backups(facts: Facts) -> _Found:
     own = {(each.target, each.volume_id): each for each in facts.repositories}
     without, waiting, current = [], [], 0
     for each in (each for each in facts.volumes if not (each.copy_of or each.superseded_by)):
+        advice = f"`encamp volume backup -namespace {each.namespace} {shlex.quote(each.name)}` tries again."
         if (policy := each.backup) is None or not policy.cron:
             without.append(each.name)
+            if policy and (row := own.get((policy.target, each.id))) and (row.error or row.shrunk):
+                yield _backup(facts, f"the volume {each.name}", row, 0, advice)
         elif row := own.get((policy.target, each.id)) or rows.get((policy.target, each.namespace, each.name)):
             due_ns = next_launch_ns(
                 PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone), row.newest_ns
             )
-            found = _backup(
-                facts,
-                f"the volume {each.name}",
-                row,
-                due_ns,
-                f"`encamp volume backup -namespace {each.namespace} {shlex.quote(each.name)}` tries again.",
-            )
+            found = _backup(facts, f"the volume {each.name}", row, due_ns, advice)
             current += found[0] == "ok"
             yield from [found] if found[0] != "ok" else ()
         else:

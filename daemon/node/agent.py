@@ -279,7 +279,14 @@ class NodeAgent:
             is_wanted=self._migration.is_wanted,
         )
         self._allocations = Allocations(self.runners, self._reporter, self._collector)
-        site = Site(config, identity, self._server, self._allocations.users_of, self._allocations)
+        site = Site(
+            config,
+            identity,
+            self._server,
+            self._allocations.users_of,
+            self._allocations,
+            lambda name: self._drivers.get(name),
+        )
         self._volumes = VolumeManager(site, self._store, self._machine.volumes)
         self._csi = CSIManager(
             identity, self._server, self._machine, self._allocations.lives, self._heartbeat.changed

@@ -161,6 +161,15 @@ class Allocations:
     def first_to_stop(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
         return ordering.unneeded(runners)
 
+    def colocated_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+        """The other allocations of those jobs that stay on one node."""
+        keys = {each.placed.job.key for each in runners if each.placed.job.colocate}
+        others = (each for each in self.runners.values() if each not in runners and not each.done.is_set())
+        return [each for each in others if each.placed.job.key in keys]
+
+    def paused_with(self, runners: Sequence[AllocRunner]) -> list[AllocRunner]:
+        return ordering.paused_with(runners, self.colocated_with(runners))
+
     def resume_paused(self, runners: Sequence[AllocRunner], key: str) -> None:
         """End a pause. Each allocation first waits for the paused ones that it depends on."""
         if self._is_closed:

@@ -14,6 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.health import well_since_ns
+from daemon.node.runner.specs import may_end_for_good
 
 #: a database may need long to recover from a power cut.
 RESUME_MAX_S = 300.0
@@ -41,6 +42,16 @@ def unneeded(runners: Sequence[AllocRunner]) -> list[AllocRunner]:
     found = [each for each in runners if (each.placed.job.key, each.placed.group.name) not in needed]
     # two versions of a job may need each other's groups
     return found or list(runners)
+
+
+def paused_with(paused: Sequence[AllocRunner], others: Sequence[AllocRunner]) -> list[AllocRunner]:
+    """The services that depend on the paused ones, and that nothing would restart if they exited without them."""
+    gone = {(each.placed.job.key, each.placed.group.name) for each in paused}
+
+    def is_at_risk(job: Job, group: TaskGroup) -> bool:
+        return may_end_for_good(job, group) and any((job.key, name) in gone for name in needs(job, group))
+
+    return [each for each in others if is_at_risk(each.placed.job, each.placed.group)]
 
 
 def siblings(runner: AllocRunner, runners: Iterable[AllocRunner]) -> list[AllocRunner]:

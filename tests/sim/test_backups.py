@@ -8,7 +8,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.model.enums import Eligibility
 from daemon.model.volume import Step
-from tests.sim.mixed.applications import LARGE, Application, competing_job
+from tests.sim.mixed.applications import LARGE, Application, competing_job, service_job
 from tests.sim.mixed.operator import Refused
 from tests.sim.mixed.story import story
 
@@ -177,3 +177,21 @@ async def test_a_replica_does_not_move_to_the_node_of_another(user):
         await user.operate(api.VOLUME_MOVE, api.VolumeMoveRequest(id="shard[0]"))
         await user.until(lambda: len(user.reached()) == 2)
         assert user.tasks[0].machine is not user.tasks[1].machine
+
+
+@thorough
+@pytest.mark.parametrize("obstacle", ["Missing: variable", "its job is stopped"])
+@story(DB)
+async def test_a_move_stops_no_job_that_could_not_start_anew(user, obstacle):
+    if obstacle == "Missing: variable":
+        await user.call(api.VARIABLE_DELETE, api.VariableDeleteRequest(path=DB.variable))
+    else:
+        await user.run_job(service_job(Application("other", 1, 0)))
+        await user.run_job(service_job(dataclasses.replace(DB, depends_on="other")))
+        await asyncio.sleep(30)
+        await user.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="other"))
+    await asyncio.sleep(5)
+    (first,) = user.tasks
+    await user.call(api.VOLUME_MOVE, api.VolumeMoveRequest(id=DATA))
+    assert obstacle in (await until_step(user, None)).error
+    assert first.responds

@@ -98,7 +98,12 @@ def confirm(session: Session, volume: str) -> None:
     is_flag=True,
     help="All volumes of the nodes that are down or gone, in all namespaces. Needs -force.",
 )
-@option("-snapshot", default="", metavar="ID", help="The snapshot to restore. Default: the newest.")
+@option(
+    "-with-linked",
+    is_flag=True,
+    help="With -job: also restore the other volumes of jobs that share one with it.",
+)
+@option("-snapshot", default=None, metavar="ID", help="The snapshot to restore. Default: the newest.")
 @option(
     "-cluster", default="", metavar="ID", help="Whose snapshots to restore, if several clusters have written."
 )
@@ -118,7 +123,9 @@ def confirm(session: Session, volume: str) -> None:
 )
 @_detach_option
 @with_session
-def restore(session: Session, /, volume: str, job: str, lost: bool, detach: bool, **wishes: Any) -> None:
+def restore(
+    session: Session, /, volume: str, job: str, lost: bool, with_linked: bool, detach: bool, **wishes: Any
+) -> None:
     """Restore backups into new directories, and restart the jobs with them.
 
     With -job or -lost, the volumes of an application come from one backup, and change in one switch. The replaced data
@@ -126,6 +133,10 @@ def restore(session: Session, /, volume: str, job: str, lost: bool, detach: bool
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
+    if wishes["snapshot"] == "":
+        # as from an unset shell variable; 0.4 has accepted it
+        session.console.warn("-snapshot is empty, so the newest snapshot is restored")
+    wishes["snapshot"] = wishes["snapshot"] or ""
     if wishes["snapshot"] and (lost or wishes["cluster"]):
         raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
     if lost and not wishes["force"]:
@@ -143,7 +154,10 @@ def restore(session: Session, /, volume: str, job: str, lost: bool, detach: bool
     if job:
         if wishes["force"]:
             _await_verdicts(session, session.namespace)
-        volumes = _with_snapshot(session, _of_job(session, job), wishes["snapshot"])
+        own = _of_job(session, job)
+        volumes = _with_snapshot(session, own, wishes["snapshot"])
+        if not with_linked:
+            _require_unlinked(session, job, own)
         _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
         return
     begin(id=volume)
@@ -172,6 +186,16 @@ def _of_job(session: Session, job: str) -> list[DynamicVolume]:
     return [each for each in volumes if each.backup]
 
 
+def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) -> None:
+    """Raises: Conflict."""
+    linked = {name for each in own for name in session.call(VOLUME_GET, id=each.id).backed_up_with}
+    if others := sorted(linked - {each.name for each in own}):
+        raise Conflict(
+            f"job {job!r} shares a volume with a job that also writes to {', '.join(others)}; -with-linked restores "
+            "those too, and `encamp volume restore VOLUME` only one volume"
+        )
+
+
 def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str) -> list[DynamicVolume]:
     """A snapshot belongs to one replica."""
     rows = (each for page in session.pages(REPOSITORY_LIST) for each in page.repositories)
@@ -191,10 +215,15 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
 
 
 def _in_turn(
-    session: Session, volumes: Sequence[DynamicVolume], begin: Callable[..., object], *, detach: bool
+    session: Session,
+    volumes: Sequence[DynamicVolume],
+    begin: Callable[..., object],
+    *,
+    detach: bool,
+    failures: Sequence[str] = (),
 ) -> None:
-    """One failure does not keep the others from their turn."""
-    failures = []
+    """One failure does not keep the others from their turn. `failures`: those that are known already."""
+    failures = list(failures)
     for volume in volumes:
         try:
             begin(id=volume.id, namespace=volume.namespace)
@@ -222,11 +251,11 @@ def _restore_lost(session: Session, begin: Callable[..., object], *, detach: boo
     volumes = [each.volume for each in _summaries(session, "*") if each.is_lost]
     if not volumes:
         session.console.line("No volume is on a node that is down or gone.")
-    _in_turn(
-        session, _one_of_each_set(session, (each for each in volumes if each.backup)), begin, detach=detach
-    )
+    failures = []
     if without := [each.name for each in volumes if not each.backup]:
-        raise Conflict(
+        failures.append(
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "
             "without that data, use `encamp volume delete -force`, and create them again"
         )
+    firsts = _one_of_each_set(session, (each for each in volumes if each.backup))
+    _in_turn(session, firsts, begin, detach=detach, failures=failures)

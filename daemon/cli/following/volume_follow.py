@@ -12,10 +12,11 @@ from msgspec.structs import asdict, replace
 from daemon.api.backups import REPOSITORY_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volumes import VOLUME_GET, VOLUME_LIST, VolumeResponse
+from daemon.cli.following.volume_users import await_users
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
-from daemon.model.backup import SNAPSHOTS_LISTED
+from daemon.model.backup import SNAPSHOTS_LISTED, BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
     Conflict,
@@ -165,6 +166,8 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
     _report_success(session, known, found, operation)
+    if {Step.STOP, Step.PAUSED_BACKUP} & set(first.steps):
+        await_users(session, known.allocations)
 
 
 def _report_success(
@@ -192,8 +195,14 @@ def _report_success(
     names = {found.volume.name, *known.companions}
     for page in session.pages(REPOSITORY_LIST, namespace=found.volume.namespace):
         for row in page.repositories:
-            if row.shrunk and row.volume_name in names:
+            if row.shrunk and row.volume_name in names and _is_of_volume(session, row):
                 session.console.warn(f'volume "{row.volume_name}": {row.shrinkage}')
+
+
+def _is_of_volume(session: Session, row: BackupRepository) -> bool:
+    """False for the repository of a deleted volume of the same name."""
+    pages = session.pages(VOLUME_LIST, namespace=row.namespace)
+    return any(each.id == row.volume_id for page in pages for each in page.volumes)
 
 
 def _result(found: VolumeResponse, operation: VolumeOperation, node: str) -> list[str]:

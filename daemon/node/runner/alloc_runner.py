@@ -429,6 +429,12 @@ class AllocRunner:
         )
         return differs if name == task else is_replaced
 
+    async def check_replaceable(self) -> None:
+        """Raises Conflict if its tasks run only thanks to the files and secrets that they have already."""
+        for runner in () if self.is_leaving else list(self._task_runners.values()):
+            if why := await runner.missing_input():
+                raise Conflict(f'job "{self.placed.job.id}" could not start on another node. {why}')
+
     async def check_space(self) -> None:
         """Raises Conflict if a task that is stopped now could not start again."""
         runner = next(iter(self._task_runners.values()), None)

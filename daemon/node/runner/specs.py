@@ -114,6 +114,11 @@ def runs_for_ever(job: Job, group: TaskGroup, role: Role) -> bool:
     return role == Role.MAIN and _is_service(job, group) and not group.may_complete
 
 
+def may_end_for_good(job: Job, group: TaskGroup) -> bool:
+    """Whether it is a service that may stay down after an exit, as with `restart: on-failure` in a Compose file."""
+    return _is_service(job, group) and (group.may_complete or not _is_always_replaced(job, group))
+
+
 def _is_always_replaced(job: Job, group: TaskGroup) -> bool:
     policy = group.reschedule_policy
     return _is_service(job, group) and policy is not None and policy.unlimited

@@ -111,6 +111,15 @@ class TaskRunner:
         names = names.with_env({**delivered.tokens, **delivered.env})
         return [names.text(arg) for arg in argv]
 
+    async def missing_input(self) -> str:
+        """Why the templates and secrets with which the task has started could not be read again, or ""."""
+        context = self.context
+        if not context.has_delivered or not (context.task.templates or context.task.secrets):
+            return ""
+        from daemon.node.templates.render import Renderer
+
+        return await context.shared(Renderer).obstacle(self.driver().capabilities)
+
     def id_of(self, attempt: int) -> str:
         """The driver's id of an attempt."""
         return task_id(self.context.placed().alloc.id, self._name, attempt)

@@ -205,6 +205,16 @@ class Renderer:
         why = errors[0] if errors else _missing_message(missing) if missing else ""
         return {path: each.result for path, each in texts.items() if each.result is not None}, why
 
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        """Why a new allocation could not render the task's templates or read its secrets, or ""."""
+        templates, inputs = self.resolve(capabilities, self._context.delivered)
+        inputs = inputs._replace(patience_s=BOOT_PATIENCE_S)
+        try:
+            _, why = await self.try_texts(templates, inputs, self._context.task.secrets)
+        except HookError as error:
+            why = str(error)
+        return self._context.redact(why)
+
     async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
         if self._context.has_delivered:
             return await self._complete(works, inputs)

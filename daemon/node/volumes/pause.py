@@ -37,6 +37,13 @@ async def await_ends(site: Site, volumes: Sequence[DynamicVolume], *, only_batch
         raise _too_slow(users[0], limit_s) from None
 
 
+async def check_replaceable(site: Site, volumes: Sequence[DynamicVolume]) -> None:
+    """Raises Conflict, if an allocation that leaves the node with the volumes could not start anew."""
+    users = site.users_of(volumes)
+    for user in (*users, *site.order.colocated_with(users)):
+        await user.check_replaceable()
+
+
 def _stop_limit_s(users: Sequence[User]) -> float:
     return POSTSTOP_S + sum(each.placed.group.stop_limit_ns for each in users) / NS_PER_S
 
@@ -63,13 +70,15 @@ class Pause:
         await await_ends(self._site, self._volumes, only_batch=True)
         if not starts_over:
             await self._await_prestart_tasks()
-        for user in self._site.users_of(self._volumes):
-            if not is_move:
+        if is_move:
+            await check_replaceable(self._site, self._volumes)
+        else:
+            for user in self._concerned(is_move):
                 await user.check_space()
         now_s = asyncio.get_running_loop().time
-        limit_s = _stop_limit_s(self._site.users_of(self._volumes))
+        limit_s = _stop_limit_s(self._concerned(is_move))
         until_s = now_s() + limit_s
-        while active := self._active():
+        while active := [each for each in self._concerned(is_move) if not each.is_paused_by(self._key)]:
             if now_s() > until_s:
                 raise _too_slow(active[0], limit_s)
             for user in self._site.order.first_to_stop(active):
@@ -88,8 +97,11 @@ class Pause:
                 raise _too_slow(busy[0], BATCH_S)
             await asyncio.sleep(_POLL_S)
 
-    def _active(self) -> list[User]:
-        return [each for each in self._site.users_of(self._volumes) if not each.is_paused_by(self._key)]
+    def _concerned(self, is_move: bool) -> list[User]:
+        users = self._site.users_of(self._volumes)
+        return users + [
+            each for each in self._site.order.paused_with(users) if each.can_pause(is_move=is_move)
+        ]
 
     def end(self) -> None:
         """Let the tasks start again. Idempotent."""

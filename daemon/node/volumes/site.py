@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from daemon.model.volume import DynamicVolume
 from daemon.node.config import NodeConfig
 from daemon.node.disk.layout import AllocLayout
+from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.runner.taskconfig import Placed
@@ -31,6 +32,8 @@ class User(Protocol):
 
     async def check_space(self) -> None: ...
 
+    async def check_replaceable(self) -> None: ...
+
     @property
     def runs_prestart_task(self) -> bool: ...
 
@@ -46,6 +49,10 @@ class Order(Protocol):
 
     def first_to_stop(self, runners: Sequence[Any]) -> Sequence[User]: ...
 
+    def colocated_with(self, runners: Sequence[Any]) -> Sequence[User]: ...
+
+    def paused_with(self, runners: Sequence[Any]) -> Sequence[User]: ...
+
     def resume_paused(self, runners: Sequence[Any], key: str) -> None: ...
 
 
@@ -59,6 +66,8 @@ class Site:
     #: the allocations of this node that have a volume and have not ended.
     users: Callable[[DynamicVolume], Sequence[User]]
     order: Order
+    #: Raises: DriverError.
+    driver: Callable[[str], RemoteDriver]
     pause_numbers: Iterator[int] = field(default_factory=count)
     #: few pages are on their way here at a time, so that the responses to heartbeats do not wait behind many.
     pages: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(3))

@@ -32,7 +32,7 @@ from daemon.model.errors import (
 from daemon.model.volume import DynamicVolume, Step
 from daemon.node.volumes.backups import Backups
 from daemon.node.volumes.mirror import Mirror, batches
-from daemon.node.volumes.pause import Volumes, await_ends
+from daemon.node.volumes.pause import Volumes, await_ends, check_replaceable
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
@@ -117,15 +117,27 @@ class Steps:
                     await self._call(api.NODE_REPORT_STEP, sent := self._report)
 
     async def _work(self, step: Step, grant: api.StepGrant) -> None:
+        for image in grant.images:
+            await self._pull(image)
         if step.uses_restic:
             await self._run_restic(step, grant)
         elif step is Step.STOP and self._operation.pauses:
             await self._volumes.take_offline(self._record.storage_id)
         elif step in (Step.WAIT, Step.STOP):
             await await_ends(self._site, [self._record], only_batch=step is Step.WAIT)
+            if self._operation.source_node_id != self._operation.target_node_id:
+                await check_replaceable(self._site, [self._record])
         else:
             path = await self._volumes.path(self._record.storage_id)
             await self._copy(path, grant.index, is_final=step is Step.SYNC)
+
+    async def _pull(self, image: api.WantedImage) -> None:
+        try:
+            await self._site.driver("docker").pull_image(
+                self._record.id, image.name, image.policy, image.namespace
+            )
+        except DriverError as error:
+            raise Conflict(f'job "{image.job_id}" could not start: {error.message}') from None
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         orders, record = grant.orders, self._record

@@ -36,7 +36,7 @@ from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.routing.to_node import NodeRouter
-from daemon.server.volumes.found import record_for
+from daemon.server.volumes.found import accepted_with, record_for
 from daemon.server.volumes.moves import backed_up_together, require_idle
 from daemon.server.volumes.placement import find_volume, is_current, out_of_reach, too_old
 from daemon.server.volumes.repositories import Repositories, choose_snapshot, stored_repository
@@ -108,9 +108,7 @@ class VolumeDataEndpoints:
         """Let jobs use a directory as it is. Raises: NotFound, InvalidInput, Conflict."""
         state, volume = self._context.state, self._volume(request)
         if volume.is_found and volume.state == READY:
-            replaced = find_volume(state, volume.namespace, volume.copy_of)
-            require_idle(state, replaced, needs_data=False)
-            return Empty(index=await self._leader().volumes.switch(replaced, volume))
+            return Empty(index=await self._leader().volumes.switch(accepted_with(state, volume)))
         require_idle(state, volume, needs_data=False)
         if why := out_of_reach(state, volume):
             raise Conflict(f'volume "{volume.name}" cannot be accepted: {why}')

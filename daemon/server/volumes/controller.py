@@ -32,6 +32,7 @@ from daemon.server.volumes import rules
 from daemon.server.volumes.found import successor
 from daemon.server.volumes.moves import Planner, backed_up_together, require_idle
 from daemon.server.volumes.placement import is_current, lacks_identity, out_of_reach
+from daemon.server.volumes.replacements import unmet_dependency
 from daemon.server.volumes.repositories import Repositories, repository_of, stored_repository
 from daemon.state.changes import Changes
 from daemon.state.commands import (
@@ -50,6 +51,8 @@ _BUSY_S = 1.0
 _IDLE_S = 60.0
 #: how long after a switch its room stays reserved for jobs that something else keeps from starting.
 _RESERVED_S = 300.0
+#: how long a move waits for what its jobs depend on, which the same drain may just have moved.
+_DEPENDENCY_WAIT_NS = 60 * NS_PER_S
 
 
 class VolumeController(Controller):
@@ -146,16 +149,13 @@ class VolumeController(Controller):
         if state.feature_level < PAUSES_SINCE or (copy := successor(state, volume)) is None:
             return False
         log.warning("volume %s follows its data to %s", volume.name, copy.place)
-        await self.switch(volume, copy)
+        await self.switch((volume, copy))
         return True
 
-    async def switch(self, volume: DynamicVolume, copy: DynamicVolume) -> int:
-        """Replace a volume by a copy that was found. Raises: Conflict."""
+    async def switch(self, records: tuple[DynamicVolume, ...]) -> int:
+        """Replace volumes by the copies that were found. `records` has both. Raises: Conflict."""
         command = VolumeSwitch(
-            time_ns=self._context.clock.now_ns(),
-            volume=volume,
-            copy=copy,
-            evaluations=self._evaluations([volume]),
+            time_ns=self._context.clock.now_ns(), records=records, evaluations=self._evaluations(records)
         )
         return (await self._context.propose(command)).index
 
@@ -204,6 +204,9 @@ class VolumeController(Controller):
             return
         if why := self.planner().why_not_now(records):
             await self.end_step(volume, None, why)
+        elif why := unmet_dependency(state, records, now_ns):
+            if now_ns - operation.modify_time_ns >= _DEPENDENCY_WAIT_NS:
+                await self.end_step(volume, None, why)
         elif await self._grants.grant(users):
             await self.end_step(volume, Step.WAIT, is_granted=True)
 

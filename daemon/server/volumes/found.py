@@ -10,9 +10,11 @@ from msgspec.structs import replace
 
 from daemon.jobspec.rules.volumes import VOLUME_ID, check_volume
 from daemon.jobspec.validate import errors
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.node import Node
 from daemon.model.volume import READY, UNAVAILABLE, DynamicVolume, outdated
+from daemon.server.volumes.moves import require_idle, together
+from daemon.server.volumes.placement import find_volume, out_of_reach
 from daemon.state.state import State
 
 _PER_NODE_MAX = 10_000
@@ -68,3 +70,29 @@ def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
             return copy
         message = outdated(copy.superseded_by) if copy.superseded_by else copy.state_description
     return None
+
+
+def accepted_with(state: State, copy: DynamicVolume) -> tuple[DynamicVolume, ...]:
+    """The records of the switch to a found copy, with the other volumes of its application. Raises: Conflict."""
+    volume, *others = together(state, find_volume(state, copy.namespace, copy.copy_of))[0]
+    require_idle(state, volume, needs_data=False)
+    records = [volume, copy]
+    beside = [each for each in state.volumes.all() if each.is_found and each.node_id == copy.node_id]
+    for other in others:
+        require_idle(state, other, needs_data=False)
+        copies = [
+            each for each in beside if (each.namespace, each.copy_of) == other.key[:2] and each.state == READY
+        ]
+        if len(copies) > 1:
+            raise Conflict(
+                f'its job also uses the volume "{other.name}", of which several copies were found: '
+                f"{', '.join(each.name for each in copies)}; export and delete all but one"
+            )
+        if copies:
+            records += [other, *copies]
+        elif copy.node_id != other.node_id and not out_of_reach(state, other):
+            raise Conflict(
+                f'its job also uses the volume "{other.name}", which is on another node; first use '
+                f"`encamp volume move {other.name} {copy.node_id[:8]}`"
+            )
+    return tuple(records)

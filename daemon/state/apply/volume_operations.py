@@ -81,7 +81,7 @@ def apply_room_release(draft: Draft, command: RoomRelease) -> None:
 @applies(VolumeSwitch)
 def apply_switch(draft: Draft, command: VolumeSwitch) -> None:
     """The switch of a move, without its steps."""
-    records = [command.volume, replace(command.copy, operation=None)]
+    records = [replace(each, operation=None) if each.copy_of else each for each in command.records]
     if not _are_current(draft, records):
         return
     if taken := _taken_name(draft, records):

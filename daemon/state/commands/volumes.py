@@ -69,12 +69,11 @@ class RoomRelease(Command, frozen=True, kw_only=True):
 
 
 class VolumeSwitch(Command, frozen=True, kw_only=True):
-    """A copy that was found on a node replaces its volume. Both have the `modify_index` at which that was decided."""
+    """Copies that were found on a node replace their volumes. All have the `modify_index` at which that was decided."""
 
     since: ClassVar[int] = PAUSES_SINCE
 
-    volume: DynamicVolume
-    copy: DynamicVolume
+    records: tuple[DynamicVolume, ...]
     evaluations: tuple[Evaluation, ...] = ()
 
 

@@ -312,3 +312,76 @@ def test_a_pause_waits_for_a_prestart_task(place):
         site.wait("the main task", (path / "starts").exists)
         site.wait("the backup", lambda: not status(site, "pg")["Operation"].get("Steps"))
         assert len(stored(site)) == 1
+
+
+#: a client that exits with 0 as soon as the database is gone.
+CLIENT = """
+  colocate = true
+  group "client" {
+    may_complete = true
+    depends_on { group = "db" }
+    update { min_healthy_time = "0s" }
+    task "client" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args = ["-c", "while pgrep -fx 'sleep 9876'; do sleep 0.1; done"]
+      }
+    }
+  }
+"""
+
+
+def running_groups(site):
+    listed = json.loads(site.type("job", "allocs", "-json", "db"))
+    return sorted(
+        name
+        for each in listed
+        for name, task in (each["TaskStates"] or {}).items()
+        if task["State"] == "running"
+    )
+
+
+@pytest.mark.long
+def test_a_client_that_would_exit_for_good_returns_with_its_database(place):
+    with running(place / "c", "127.0.182", nodes=2) as site:
+        deploy(site)
+        site.type("job", "run", text=JOB.replace("9999", "9876").replace('group "db"', CLIENT + 'group "db"'))
+        for verb in ("backup", "restore", "move"):
+            site.type("volume", verb, "pg")
+            assert "db" in running_groups(site)
+            site.wait("the client", lambda: running_groups(site) == ["client", "db"])
+
+
+@pytest.mark.long
+def test_a_task_that_cannot_start_again_is_no_success(place):
+    with running(place / "c", "127.0.183", nodes=1) as site:
+        deploy(site)
+        (place / "sh").symlink_to("/bin/sh")
+        site.type("job", "run", text=JOB.replace("/bin/sh", str(place / "sh")))
+        (place / "sh").unlink()
+        assert "Stored snapshot" in site.type("volume", "backup", "pg", fails="cannot start again")
+
+
+@pytest.mark.long
+def test_restoring_a_job_rolls_back_no_volume_of_another_unasked(place):
+    with running(place / "c", "127.0.184", nodes=1) as site:
+        shared = (
+            'capability {\naccess_mode = "single-node-multi-writer"\nattachment_mode = "file-system"\n}\n'
+        )
+        job = JOB.replace('source = "wal"', 'source = "wal"\naccess_mode = "single-node-multi-writer"')
+        site.target(site.backups)
+        create(site, "wal", more=shared + BLOCK)
+        for name in ("one", "two"):
+            create(site, name)
+            site.type(
+                "job",
+                "run",
+                text=job.replace('job "db"', f'job "{name}"').replace('= "pg" }', f'= "{name}" }}'),
+            )
+        site.type("volume", "backup", "-job", "one")
+        (folder(site, "two") / "new").touch()
+        site.type("volume", "restore", "-job", "one", fails="also writes to two")
+        assert (folder(site, "two") / "new").exists()
+        site.type("volume", "restore", "-job", "one", "-with-linked")
+        assert not (folder(site, "two") / "new").exists()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import uuid
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from zlib import crc32
@@ -14,11 +15,13 @@ from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings, SnapshotSettings
 from daemon.consensus.snapshot_file import read_file
 from daemon.model.alert import Alert, Notifier, Reported
+from daemon.model.backup import BackupTarget
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
+from daemon.model.volume import BackupPolicy, DynamicVolume
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
-from daemon.state.commands import AlertsReport, IngressApprove, NotifierPut
+from daemon.state.commands import AlertsReport, IngressApprove, NotifierPut, VolumesPut
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.cluster import RestorePart
 from daemon.state.snapshots.snapshot import FRAME
@@ -44,8 +47,8 @@ async def save(host: Host, **fields: bool) -> list[bytes]:
     return pieces
 
 
-async def restore(host: Host, pieces: Sequence[bytes], token: str = "") -> int:
-    request = api.SnapshotRestoreRequest(token=token)
+async def restore(host: Host, pieces: Sequence[bytes], token: str = "", **wishes) -> int:
+    request = api.SnapshotRestoreRequest(token=token, **wishes)
     async with host.stream(api.SNAPSHOT_RESTORE, request) as stream:
         for piece in pieces:
             await stream.send(piece)
@@ -338,3 +341,37 @@ async def test_a_restore_keeps_what_was_notified_and_revives_no_ingress_node(net
     await restore(leader, pieces)
     assert [each.alert.id for each in context.state.table("reported").values()] == ["job/default/after"]
     assert not context.state.routes.settings.approved
+
+
+@pytest.mark.parametrize("revives", [False, True])
+async def test_a_deleted_token_returns_only_on_request(network, revives):
+    host = await network.host("a", acl=WITH_ACLS.acl)
+    await network.leader()
+    manager = await new_token(host, type="management")
+    token = await token_for(host, "team", 'node { policy = "read" }')
+    pieces = await save(host)
+    await ask(host, api.TOKEN_DELETE, manager, accessor_id=token.accessor_id)
+    await restore(host, pieces, manager.secret_id, revives_tokens=revives)
+    if revives:
+        await ask(host, api.NODE_LIST, token)
+    else:
+        with pytest.raises(EncampError, match="token not found"):
+            await ask(host, api.NODE_LIST, token)
+
+
+async def test_a_later_volume_and_the_password_of_its_backups_survive_a_restore(network):
+    host = await network.host("a")
+    await network.leader()
+    pieces = await save(host)
+    await host.call(
+        api.TARGET_PUT, api.TARGET_PUT.request(target=BackupTarget(name="nas", repository="/nas"))
+    )
+    volume = DynamicVolume(id=str(uuid.uuid4()), name="pg", node_id="n", backup=BackupPolicy(target="nas"))
+    await host.server.propose(VolumesPut(time_ns=host.server.context.clock.now_ns(), volumes=(volume,)))
+    await asyncio.sleep(5)
+    before = await host.call(api.BACKUP_PASSWORD, api.NameWrite(name="pg"))
+    await restore(host, pieces)
+    assert (await host.call(api.VOLUME_GET, api.IdQuery(id="pg"))).volume.id == volume.id
+    assert (
+        await host.call(api.BACKUP_PASSWORD, api.NameWrite(name="pg"))
+    ).repositories == before.repositories

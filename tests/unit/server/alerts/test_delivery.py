@@ -9,6 +9,7 @@ from daemon.notify.outcome import PARTIAL, QUOTE, Outcome
 from daemon.server.alerts import messages
 from daemon.state.apply import alerts as apply
 from tests.support.aclkit import WITH_ACLS
+from tests.support.rehearsal import rehearse
 from tests.support.serverkit import Kit, make_job
 from tests.unit.server.alerts.test_alerts import do, notifier
 
@@ -135,3 +136,10 @@ async def test_heartbeats_stop_while_messages_do_not_arrive(kit, helper):
     helper.orders.clear()
     await asyncio.sleep(200)
     assert {"payload" in each for each in helper.orders} == {True}
+
+
+async def test_a_rehearsal_notifies_nobody(kit, helper):
+    rehearse(kit.server)
+    await block(kit, "web")
+    assert (await do(kit, api.ALERT_LIST)).alerts
+    assert not helper.orders

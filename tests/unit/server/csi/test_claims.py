@@ -27,6 +27,7 @@ from tests.support.claimkit import (
     specification,
     user,
 )
+from tests.support.rehearsal import rehearse
 from tests.support.serverkit import Kit, make_job
 
 CONTROLLER = {"type": "monolith", "requires_controller": True, "can_create": True, "can_attach": True}
@@ -349,3 +350,15 @@ async def test_a_writer_continues_when_its_node_returns_unless_it_was_detached(k
     assert kit.server.context.state.alloc(alloc.id).terminal == attachable
     row = attachment(kit, node)
     assert attachable or (row.state, row.claim(alloc.id).state) == ("attached", "granted")
+
+
+@pytest.mark.parametrize("is_rehearsal", [False, True])
+async def test_a_rehearsal_is_granted_no_volume(kit, is_rehearsal):
+    node = await plugin_node(kit, "n1")
+    await ready_volume(kit)
+    if is_rehearsal:
+        rehearse(kit.server)
+    await kit.run_and_settle(user())
+    await asyncio.sleep(10)
+    (alloc,) = kit.live("db")
+    assert attachment(kit, node).claim(alloc.id).is_granted != is_rehearsal

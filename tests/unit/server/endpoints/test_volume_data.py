@@ -14,9 +14,11 @@ from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.policies import Constraint, PeriodicConfig
+from daemon.model.policies import Constraint, ParameterizedConfig, PeriodicConfig
+from daemon.model.snapshots import Snapshot
 from daemon.model.volume import (
     USUAL_CAPABILITIES,
+    Adoption,
     BackupPolicy,
     DynamicVolume,
     Step,
@@ -24,7 +26,7 @@ from daemon.model.volume import (
     plugin_attribute,
 )
 from daemon.model.write import WriteId
-from daemon.state.commands import BackupRepositoryUpdate
+from daemon.state.commands import BackupRepositoryUpdate, VolumesPut
 from tests.support.aclkit import ask, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job, make_node
@@ -327,6 +329,33 @@ async def test_accepting_confirming_and_taking_over_can_arrive_twice(site):
     assert "offsite" in listed.writer.took_over_ns
 
 
+@pytest.mark.parametrize("found", [("pg", "wal"), ("pg",), ("pg", "wal", "wal")])
+async def test_found_copies_are_accepted_for_a_whole_job_or_not_at_all(site, found):
+    volumes = {name: await site.volume(name) for name in ("pg", "wal")}
+    await site.kit.run(using("pg", "wal"))
+    context = site.kit.server.context
+    for number, name in enumerate(found):
+        copy = replace(volumes[name], id=str(uuid.uuid4()), name=f"{name}.found-{number}", copy_of=name)
+        copy = replace(copy, node_id=site.nodes["b"].id)
+        await context.propose(VolumesPut(time_ns=context.clock.now_ns(), volumes=(copy,)))
+    await site.settle()
+    if len(found) == 2:
+        await site.call(api.VOLUME_ACCEPT, id="pg.found-0")
+    else:
+        with pytest.raises(Conflict, match='also uses the volume "wal"'):
+            await site.call(api.VOLUME_ACCEPT, id="pg.found-0")
+    await site.perform()
+    assert site.places() == ["b" if len(found) == 2 else "a"]
+
+
+async def test_a_failed_backup_without_a_schedule_raises_an_alert(site):
+    await site.volume(backup=NIGHTLY)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.report(await site.perform(Step.CHECK), error="wrong password")
+    await asyncio.sleep(130)
+    assert "cluster/backup/default/pg" in [each.id for each in (await site.call(api.ALERT_LIST)).alerts]
+
+
 async def test_a_restore_with_a_misspelt_field_is_refused(site):
     await site.volume(backup=NIGHTLY)
     for key, status in (("SnapshotID", 400), ("Snapshot", 200)):
@@ -358,6 +387,44 @@ async def test_the_launches_of_a_periodic_job_share_one_volume(site):
     await site.call(api.VOLUME_RELEASE, job_id="db", volume="pg")
     await site.settle()
     assert list(site.state.allocs_by_node(site.nodes["b"].id))
+
+
+@pytest.mark.parametrize("nodes", ["a", "ac"])
+async def test_dispatched_jobs_keep_to_their_volume_unless_they_had_several(site, nodes):
+    for node in nodes:
+        await site.volume(node=node)
+    job = make_job("db", type=JobType.BATCH, group={"volumes": using("pg").task_groups[0].volumes})
+    await site.kit.run(replace(job, parameterized_job=ParameterizedConfig()))
+    await site.call(api.JOB_DISPATCH, job_id="db")
+    await site.settle()
+    await site.volume(node="b")
+    for node in nodes:
+        await site.lose(node)
+    await site.call(api.JOB_DISPATCH, job_id="db")
+    await site.settle()
+    assert bool(list(site.state.allocs_by_node(site.nodes["b"].id))) == (nodes == "ac")
+
+
+@pytest.mark.parametrize(("size", "adoption"), [(0, Adoption.ANY), (100, Adoption.UNLESS_EMPTY)])
+async def test_an_upgraded_node_adopts_no_empty_directory_whose_backups_have_data(site, size, adoption):
+    await site.volume(backup=NIGHTLY)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.perform()
+    await site.call(
+        api.NODE_REGISTER, node=replace(site.nodes["a"], attributes=ATTRIBUTES | {ATTRIBUTE: "5"})
+    )
+    record = await site.perform(Step.LIST)
+    await site.report(
+        record, listings={record.storage_id: (Snapshot(id="0123abcd", time_ns=5, size_bytes=size),)}
+    )
+    await asyncio.sleep(2)
+    assert (await site.call(api.VOLUME_GET, id="pg")).volume.adoption is adoption
+
+
+async def test_a_new_target_verifies_its_data_and_an_existing_one_keeps_its_choice(site):
+    for said, expected in ((None, True), (False, False), (None, False)):
+        await site.call(api.TARGET_PUT, target=BackupTarget(name="new", repository="/new", verify_data=said))
+        assert site.state.table("backup_targets").get("new").verify_data is expected
 
 
 @pytest.mark.parametrize("name", ["PATH", "RESTIC_PASSWORD_COMMAND", "AWS_SHARED_CREDENTIALS_FILE"])

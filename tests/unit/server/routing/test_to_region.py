@@ -12,13 +12,14 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import Conflict, EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import LOST_S
 from daemon.rpc.transport.curve import public_key
 from daemon.server.cluster.bootstrap_rules import Wait, next_step
 from gossip import Status
 from tests.support.clusterkit import Host, Network, until
+from tests.support.rehearsal import rehearse
 from tests.support.serverkit import make_job
 
 
@@ -249,3 +250,11 @@ async def test_a_request_from_http_has_no_more_rights_in_another_region(network:
     network.hosts["w1"].dispatcher._handlers[api.STATUS_LEADER.name] = handler
     await network.hosts["g1"].call(api.STATUS_LEADER, api.Query(region="west"), Caller(Role.HTTP))
     assert seen == [Role.HTTP]
+
+
+async def test_a_rehearsal_contacts_no_other_region(network):
+    here = network.hosts["g1"]
+    rehearse(here.server)
+    with pytest.raises(EncampError, match="rehearsal"):
+        await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("web"), region="west"))
+    assert not jobs(network.hosts["w1"])

@@ -1,0 +1,70 @@
+"""Waits until the allocations that a move, restore or backup has stopped run again."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+
+from daemon.api.allocs import ALLOC_LIST
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.model.alloc import Allocation
+from daemon.model.completion import did_its_work
+from daemon.model.enums import ClientStatus, TaskStateName
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.tasks import START_FAILURES
+
+_WAIT_S = 30.0
+_POLL_S = 0.2
+
+
+def await_users(session: Session, before: Sequence[Allocation]) -> None:
+    """`before`: the volume's users when the operation began. A slow start is only a warning. Raises: Conflict."""
+    waiting = [each for each in before if each.all_run and not each.terminal]
+    starts = {(each.id, _started_ns(each)) for each in waiting}
+    until_s = time.monotonic() + _WAIT_S
+    with session.console.patience("the tasks to start again"):
+        while True:
+            try:
+                waiting = [each for each in _successors(session, waiting) if not _is_back(each, starts)]
+            except EncampError:
+                return  # the token may lack the right to read jobs
+            has_failed = any(each.client_status == ClientStatus.FAILED for each in waiting)
+            if not waiting or has_failed or time.monotonic() > until_s:
+                break
+            time.sleep(_POLL_S)
+    for alloc in waiting:
+        advice = f"see `encamp job why {alloc.job_id}`"
+        if why := _failure(alloc):
+            raise Conflict(clean(f"the data is safe, but {alloc.name} cannot start again: {why}; {advice}"))
+        session.console.warn(clean(f"{alloc.name} has not started again yet; {advice}"))
+
+
+def _successors(session: Session, allocs: Sequence[Allocation]) -> list[Allocation]:
+    """Each one as it is now, or the newest of its name if it has ended."""
+    found = []
+    for alloc in allocs:
+        pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace, allow_stale=False)
+        named = [each for page in pages for each in page.allocations if each.name == alloc.name]
+        same = [each for each in named if each.id == alloc.id and not each.terminal]
+        found += same or sorted(named, key=lambda each: each.create_index)[-1:]
+    return found
+
+
+def _started_ns(alloc: Allocation) -> int:
+    return max((task.started_at_ns for task in alloc.task_states.values()), default=0)
+
+
+def _is_back(alloc: Allocation, earlier_starts: set[tuple[str, int]]) -> bool:
+    """The servers may not have heard of a short pause yet, so it must have a new start."""
+    is_new = (alloc.id, _started_ns(alloc)) not in earlier_starts
+    return did_its_work(alloc) or (is_new and alloc.all_run and not alloc.terminal)
+
+
+def _failure(alloc: Allocation) -> str:
+    for task in alloc.task_states.values():
+        if task.state != TaskStateName.RUNNING:
+            for event in reversed(task.events):
+                if event.type in START_FAILURES and event.time_ns > task.started_at_ns:
+                    return event.lines[0]
+    return "it has failed" if alloc.client_status == ClientStatus.FAILED else ""

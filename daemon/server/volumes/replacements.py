@@ -1,0 +1,54 @@
+"""What the allocations that follow a volume to another node need there, besides room. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from daemon.api.volume_data import WantedImage
+from daemon.dependencies.gates import Gates
+from daemon.model.enums import JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.volume import DynamicVolume
+from daemon.state.state import State
+
+#: with one of these, only the start of the task itself can get its image.
+_OWN_PULL = frozenset({"auth", "auth_soft_fail", "image_pull_timeout", "load"})
+
+
+def _leaving(state: State, records: Sequence[DynamicVolume]) -> Iterator[tuple[Job, TaskGroup]]:
+    """The running services that an operation will replace on another node."""
+    operation = records[0].operation
+    assert operation is not None
+    if operation.source_node_id == operation.target_node_id or not operation.pauses:
+        return
+    for user in state.volumes.users(records, leaving=True):
+        job = state.job(user.namespace, user.job_id)
+        if job is None or job.type is not JobType.SERVICE or user.terminal or not user.all_run:
+            continue
+        if (group := job.group(user.task_group)) is not None:
+            yield job, group
+
+
+def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int) -> str:
+    """Why `depends_on` would hold a replacement back, or ""."""
+    gates = Gates(state, records[0].namespace, now_ns)
+    for job, group in _leaving(state, records):
+        if (gate := gates.of(job, group)) is not None:
+            return f'job "{job.id}" could not start on another node, because {gate.chain[0]}'
+    return ""
+
+
+def wanted_images(state: State, records: Sequence[DynamicVolume]) -> tuple[WantedImage, ...]:
+    """The images that the destination gets before anything is stopped."""
+    found = []
+    for job, group in _leaving(state, records):
+        for config in (task.config for task in group.tasks if task.driver == "docker"):
+            name = config.get("image")
+            if not isinstance(name, str) or "${" in name or not _OWN_PULL.isdisjoint(config):
+                continue
+            policy = "never" if config.get("pull_policy") == "never" else "missing"
+            if config.get("force_pull") is True:
+                policy = "always"
+            namespace = job.namespace if job.restricted else ""
+            found.append(WantedImage(job_id=job.id, name=name, policy=policy, namespace=namespace))
+    return tuple(dict.fromkeys(found))

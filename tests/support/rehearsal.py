@@ -1,0 +1,7 @@
+"""Turns the state of a lone server into that of a rehearsal, without a second cluster to restore from."""
+
+from daemon.model.snapshots import BackupWriter
+
+
+def rehearse(server):
+    server.context.state.table("backup_writer").put("", BackupWriter(id="copy", is_rehearsal=True))
