@@ -26,7 +26,7 @@ from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.cluster import RestorePart
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.state import State
-from tests.support.aclkit import WITH_ACLS, ask, new_token, put_policy, token_for
+from tests.support.aclkit import WITH_ACLS, add_node, ask, new_token, put_policy, token_for
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job, make_node
 
@@ -350,7 +350,7 @@ async def test_a_deleted_token_returns_only_on_request(network, revives):
     manager = await new_token(host, type="management")
     token = await token_for(host, "team", 'node { policy = "read" }')
     pieces = await save(host)
-    await ask(host, api.TOKEN_DELETE, manager, accessor_id=token.accessor_id)
+    await ask(host, api.TOKEN_DELETE, manager, id=token.accessor_id)
     await restore(host, pieces, manager.secret_id, revives_tokens=revives)
     if revives:
         await ask(host, api.NODE_LIST, token)
@@ -366,7 +366,10 @@ async def test_a_later_volume_and_the_password_of_its_backups_survive_a_restore(
     await host.call(
         api.TARGET_PUT, api.TARGET_PUT.request(target=BackupTarget(name="nas", repository="/nas"))
     )
-    volume = DynamicVolume(id=str(uuid.uuid4()), name="pg", node_id="n", backup=BackupPolicy(target="nas"))
+    node = await add_node(host)
+    volume = DynamicVolume(
+        id=str(uuid.uuid4()), name="pg", node_id=node.id, backup=BackupPolicy(target="nas")
+    )
     await host.server.propose(VolumesPut(time_ns=host.server.context.clock.now_ns(), volumes=(volume,)))
     await asyncio.sleep(5)
     before = await host.call(api.BACKUP_PASSWORD, api.NameWrite(name="pg"))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
-from daemon.model.csi import CALL_LEASE_S, CSI_MODES, CallResult, CSISecrets
+from daemon.model.csi import CALL_LEASE_S, CSI_MODES, CallResult, ClaimState, CSISecrets
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import CSIPluginConfig
@@ -361,4 +361,4 @@ async def test_a_rehearsal_is_granted_no_volume(kit, is_rehearsal):
     await kit.run_and_settle(user())
     await asyncio.sleep(10)
     (alloc,) = kit.live("db")
-    assert attachment(kit, node).claim(alloc.id).is_granted != is_rehearsal
+    assert (attachment(kit, node).claim(alloc.id).state is ClaimState.WAITING) == is_rehearsal

@@ -28,6 +28,7 @@ from daemon.state.commands import CertificatesUpdate
 from daemon.state.state import State
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.ingress import certificate, routed
+from tests.support.rehearsal import rehearse
 from tests.support.serverkit import Kit, make_job
 from tests.support.virtual_time import time_ns
 
@@ -280,6 +281,14 @@ async def test_orders_wait_for_dns_back_off_and_renew(kit):
     assert kit.orders == 8
     await kit.do(api.ROUTE_RETRY, host=HOST, replace=True)
     assert (await kit.route()).certificate.source == "acme" and kit.orders == 9
+
+
+async def test_a_rehearsal_orders_no_certificate(kit):
+    rehearse(kit.server)
+    await kit.run(job())
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    assert (await kit.route(30)).certificate.source == "cluster"
+    assert not kit.orders
 
 
 async def test_the_web_ui_gets_a_route_only_with_tls(kit):
