@@ -1,6 +1,7 @@
 """Backups with real restic: rehearsals, disasters, missing disks and restored states, as the manual describes them."""
 
 import json
+import mmap
 import os
 import re
 import shutil
@@ -385,3 +386,52 @@ def test_restoring_a_job_rolls_back_no_volume_of_another_unasked(place):
         assert (folder(site, "two") / "new").exists()
         site.type("volume", "restore", "-job", "one", "-with-linked")
         assert not (folder(site, "two") / "new").exists()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
+@pytest.mark.parametrize("is_declared", [True, False])
+def test_backups_succeed_on_a_rest_server_that_refuses_deletions(place, is_declared):
+    subnet = f"127.0.{185 + is_declared}"
+    options = f"serve restic --append-only --user u --pass p@ss --addr {subnet}.9:8000"
+    with subprocess.Popen(["rclone", *options.split(), place / "backups"]) as server:
+        try:
+            with running(place / "c", subnet, nodes=1) as site:
+                site.type("var", "put", "rest", "RESTIC_REST_USERNAME=u", "RESTIC_REST_PASSWORD=p@ss")
+                site.backups = f"rest:http://{subnet}.9:8000"
+                deploy(site, f'secrets = "rest"\nappend_only = {json.dumps(is_declared)}')
+                assert ("append_only" in stderr_of(site, "volume", "backup", "pg")) != is_declared
+                (folder(site, "pg") / "rows").unlink()
+                site.type("volume", "restore", "-job", "db")
+                assert (folder(site, "pg") / "rows").read_text() == "real"
+        finally:
+            server.kill()
+
+
+@pytest.mark.long
+def test_a_target_that_cannot_work_causes_a_warning(place):
+    with running(place / "c", "127.0.187", nodes=1) as site:
+        for more, why in (('secrets = "no/such"', "no/such"), ("", "does not exist")):
+            (file := place / "target.hcl").write_text(f'name = "t"\nrepository = "{place}/absent/x"\n{more}')
+            assert why in stderr_of(site, "backup-target", "apply", str(file))
+
+
+@pytest.mark.long
+def test_a_backup_has_a_write_to_a_page_that_was_dirty_during_the_one_before(place):
+    with running(place / "c", "127.0.188", nodes=1) as site:
+        site.target(site.backups)
+        create(site, "pg", more='backup { target = "nas" }')
+        (path := folder(site, "pg") / "mapped").write_bytes(b"...")
+        with path.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+
+            def has_ended():
+                mapped[:] = b"old"
+                return not status(site, "pg")["Operation"].get("Steps")
+
+            mapped[:] = b"old"
+            site.type("volume", "backup", "-detach", "pg")
+            site.wait("the backup", has_ended)
+            mapped[:] = b"new"
+        site.type("volume", "backup", "pg")
+        site.type("volume", "restore", "pg")
+        assert (folder(site, "pg") / "mapped").read_bytes() == b"new"

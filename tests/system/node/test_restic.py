@@ -101,3 +101,15 @@ async def test_only_reading_the_data_finds_a_changed_byte(restic, tmp_path):
     await restic.check()
     with pytest.raises(ResticError, match="repair"):
         await restic.check([f"{int(pack.name[:2], 16) % 30 + 1}/30"])
+
+
+@pytest.mark.parametrize("message", ["b2_download_file_by_name: 404", "storage: object doesn't exist"])
+async def test_a_repository_is_created_however_an_old_restic_says_that_it_is_missing(
+    tmp_path, monkeypatch, message
+):
+    (old := tmp_path / "restic").write_text(
+        f'#!/bin/sh\ncase "$*" in *init) exit;; esac\necho "{message}" >&2\nexit 1'
+    )
+    old.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert await Restic(RepositoryAccess(location="b2:bucket:r", password="p")).prepare()
