@@ -147,6 +147,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
         that isolates its tasks has to add the nodes and the mounts.
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
     has_run: for a task with an `image`: this version of the job has run before, so the start is no update.
+    resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
     """
 
     id: str
@@ -173,6 +174,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     engine_name_servers: tuple[str, ...] = ()
     restricted: bool = False
     has_run: bool = False
+    resumes: TaskHandle | None = None
 
     @property
     def network_namespace(self) -> str:
@@ -363,6 +365,15 @@ class Driver(ABC):
         `policy`: `always`, `missing` or `never`. `namespace`: the job's if it is restricted, else "".
         """
         raise DriverError(f"the driver {self.name!r} has no images")
+
+    async def preflight(self, config: dict[str, Any], namespace: str) -> None:  # noqa: B027 - optional
+        """Before a task's volume moves here: get its image, and raise DriverError if it could not start.
+
+        `config` is not interpolated. `namespace`: as in `pull_image`. Only built-in drivers can override it.
+        """
+
+    async def keep_image(self, handle: TaskHandle) -> None:  # noqa: B027 - optional
+        """A destroyed attempt was only paused, so its image must stay. Only built-in drivers can override it."""
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of the task's image does not pass; "" if it does, or if there is none."""

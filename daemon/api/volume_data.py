@@ -1,6 +1,6 @@
 """Messages about the data of dynamic host volumes: moves, backups, restores, exports and imports. Pure."""
 
-from typing import Annotated, ClassVar
+from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta
 
@@ -103,18 +103,19 @@ class RepositoryOrder(Wire, frozen=True, kw_only=True):
     snapshot: str = ""
     #: the parts of the data that the check reads.
     parts: tuple[str, ...] = ()
+    checks_with_cache: bool = True
     append_only: bool = False
     #: the retention, and the tag filters of the snapshots that it applies to; (): all.
     keep: dict[str, int] = {}
     removable: tuple[str, ...] = ()
 
 
-class WantedImage(Wire, frozen=True, kw_only=True):
-    """A Docker image that a job needs on the destination; the fields are those of `Driver.pull_image`."""
+class ArrivingTask(Wire, frozen=True, kw_only=True):
+    """A task that will follow its volume; see `Driver.preflight`."""
 
     job_id: str
-    name: str
-    policy: str
+    driver: str
+    config: dict[str, Any]
     namespace: str = ""
 
 
@@ -124,7 +125,7 @@ class StepGrant(Answer, frozen=True, kw_only=True):
     #: for an operation without a `performer`, and for one with.
     access: RepositoryAccess | None = None
     orders: tuple[RepositoryOrder, ...] = ()
-    images: tuple[WantedImage, ...] = ()
+    tasks: tuple[ArrivingTask, ...] = ()
 
 
 class UnlistedVolumeRequest(Write, frozen=True, kw_only=True):

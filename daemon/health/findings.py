@@ -484,7 +484,7 @@ def _backup(
             f"See `encamp volume backups {shlex.quote(row.volume_name)}`.",
         )
     if row.warning:
-        return "warning", f"{text}; {row.warning}", "Check the target's storage."
+        return "warning", f"{text}; {row.warning}", "`encamp help backups` explains the warnings."
     if row.newest_ns and 0 < due_ns < facts.now_ns - _HOUR_NS:
         return "warning", f"{text}, and the next is overdue", advice
     return "ok" if row.newest_ns else "note", text, ""

@@ -115,6 +115,8 @@ class Transitions:
         return chain
 
     def _may_have_served(self, ended: Allocation) -> bool:
+        if ended.task_states and not ended.began:
+            return False
         rules, verdict = slowest_rules(self._group), ended.deployment_status
         if (verdict is not None and verdict.healthy is not None) or rules.health_check == "manual":
             return True

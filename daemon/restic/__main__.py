@@ -14,7 +14,10 @@ from plugins import mounts, syscalls
 
 
 def main(folder: str, *command: str) -> None:
-    syscalls.die_with_parent(signal.SIGINT)  # restic then removes its lock
+    # SIGINT lets restic remove its lock, but a backup must not go on when the next agent starts the paused tasks
+    syscalls.die_with_parent(signal.SIGKILL if folder else signal.SIGINT)
+    if int(os.environ.get("ENCAMP_PARENT", os.getppid())) != os.getppid():
+        sys.exit("the agent has exited")
     os.nice(10)
     # the agent is protected from the OOM killer, which would rather end tasks than a large prune
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:

@@ -158,14 +158,18 @@ class Restic:
         await self._run(_Run(stall_s=stall_s), "key", "list")
         return False
 
-    async def check(self, parts: Sequence[str] = ()) -> None:
-        """Verify that the repository has all files that its snapshots need, and read these parts of their contents."""
+    async def check(self, parts: Sequence[str] = (), *, with_cache: bool = False) -> None:
+        """Verify that the repository has all files that its snapshots need, and read these parts of their contents.
+
+        `with_cache` saves downloads, but hides damage to the indexes and the directory listings.
+        """
+        words = ["check", "--with-cache"] if with_cache else ["check"]
         for options in [[f"--read-data-subset={part}"] for part in parts] or [[]]:
             try:
                 try:
-                    await self._run(_Run(), "check", "--with-cache", *options)
+                    await self._run(_Run(), *words, *options)
                 except Locked:
-                    await self._run(_Run(), "check", "--with-cache", "--no-lock", *options)
+                    await self._run(_Run(), *words, "--no-lock", *options)
             except ResticError as error:
                 raise ResticError(
                     f"the check of the repository has failed: {error.message}. `encamp help backups` shows how to "
@@ -285,6 +289,7 @@ class Restic:
             "RESTIC_REPOSITORY": _with_rest_credentials(access),
             "RESTIC_PASSWORD": access.password,
             "RESTIC_PROGRESS_FPS": "1",
+            "ENCAMP_PARENT": str(os.getpid()),
         }
         pipe = asyncio.subprocess.PIPE
         try:

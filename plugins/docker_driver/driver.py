@@ -23,6 +23,7 @@ import msgspec
 from plugins.cgroups.sample import Sampler
 from plugins.configblock import decode
 from plugins.cpu_rate import CpuRate
+from plugins.docker_driver import preflight
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, container_name, joins_allocation
@@ -70,6 +71,8 @@ _ORPHAN_POLL_S: Final = 0.2
 WRITER_THREADS: Final = 4
 #: how long an image waits for its update, which other pulls and dependencies may delay.
 _PULLED_AHEAD_S: Final = 3600.0
+#: how long the image of a paused task stays.
+_PAUSED_S: Final = 86400.0
 
 
 class DockerDriver(Driver):
@@ -472,6 +475,27 @@ class DockerDriver(Driver):
         return before not in ("", image_id), task_id in self._tasks and self._tasks[
             task_id
         ].state.image_id != image_id
+
+    async def preflight(self, config: dict[str, Any], namespace: str) -> None:
+        """What depends on the allocation is left to the start."""
+        task = preflight.task_of(config)
+        try:
+            known = await self.read_config(task)
+        except ConfigError:
+            return  # it needs a key that was left out
+        await asyncio.to_thread(preflight.check_permissions, task, known, self.settings)
+        if preflight.knows_image(config):
+            force = known.force_pull or known.pull_policy == "always"
+            image_id = await self.launcher.pull(
+                task.id, known, namespace, force=force, may_fall_back=not known.force_pull
+            )
+            self.images.release(image_id, task.id, _PULLED_AHEAD_S)
+
+    async def keep_image(self, handle: TaskHandle) -> None:
+        """A pause may outlast `gc.image_delay`."""
+        image_id = handle.state["image_id"]
+        self.images.hold(image_id, handle.task_id)
+        self.images.release(image_id, handle.task_id, _PAUSED_S)
 
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""

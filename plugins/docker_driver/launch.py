@@ -103,6 +103,8 @@ class Launcher:
 
     async def image(self, task: TaskConfig, config: DockerConfig) -> str:
         """The id of the task's image: loaded from a file, local, or pulled."""
+        if task.resumes is not None and (same := await self.images.local_id(task.resumes.state["image_id"])):
+            return same
         if config.load:
             await self._load(task, config.load)
         is_due = config.pull_policy == "always" and task.id.endswith("/1")

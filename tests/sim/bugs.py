@@ -33,7 +33,7 @@ from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.templates.watcher import Watcher
 from daemon.node.volumes.manager import VolumeManager
-from daemon.node.volumes.steps import Steps
+from daemon.node.volumes.pause import Pause
 from daemon.rpc.failover import Failover
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.reconcile.decision import GroupDecision
@@ -110,7 +110,7 @@ def _drop(real):
     return lambda *args, **kwargs: None
 
 
-async def _nothing(*args):
+async def _nothing(*args, **kwargs):
     return None
 
 
@@ -295,7 +295,7 @@ BUGS = {
         Planner, "_records", _without_step(Step.SYNC), "lost-write", 3, "moving_volumes"
     ),
     "move before the writer has ended": Bug(
-        Steps, "_await_users", lambda real: _nothing, "lost-write", 3, "moving_volumes"
+        Pause, "begin", lambda real: _nothing, "lost-write", 3, "moving_volumes"
     ),
     "leave a process behind": Bug(SimDriver, "stop", _survive, "two-writers", 3, "moving_volumes"),
     "unlist an instance whose check was edited": Bug(

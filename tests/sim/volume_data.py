@@ -127,7 +127,7 @@ class MemoryRestic:
         await self._data.take_time()
         self._data.directories[folder] = self._data.snapshots[self._volume][int(snapshot[4:], 16)]
 
-    async def _do_nothing(self, *_):
+    async def _do_nothing(self, *_, **__):
         return None
 
     check = newest_of = forget_uploads = prune = restore_size = _do_nothing

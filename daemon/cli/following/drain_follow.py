@@ -33,9 +33,11 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
     watch = DrainWatch(verbose=verbose, is_replaced=lambda alloc: _is_replaced(session, alloc))
     ended_s: float | None = None
     moves = DrainMoves(session, node.id)
+    first: list[Allocation] = []
     while True:
         found = follower.changed(NODE_GET, id=node.id).node
         follower.say(watch.step(found, allocs := _allocs(session, node.id), time.time_ns()))
+        first = first or allocs
         follower.say([Line(each, info=True) for each in moves.news(found)])
         if not watch.drained:
             services = (alloc for alloc in allocs if alloc.job_type == "service" and not alloc.terminal)
@@ -48,6 +50,7 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
             if watch.outcome == "complete":
                 rest = "" if all(each.client_terminal for each in allocs) else ", except those of system jobs"
                 follower.say([Line(f'All allocations on node "{id_}" have stopped{rest}', info=True)])
+                moves.conclude(first, allocs)
             return 0 if watch.outcome == "complete" else 1
         ended_s = time.monotonic() if ended_s is None else ended_s
         if time.monotonic() - ended_s > STOPPING_S:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from msgspec.structs import asdict, replace
@@ -16,6 +16,7 @@ from daemon.cli.following.volume_users import await_users
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.backup import SNAPSHOTS_LISTED, BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
@@ -74,6 +75,8 @@ class DrainMoves:
         self._said: dict[str, str] = {}
         self._began_ns: int | None = None
         self._due_s = 0.0
+        #: the names of the volumes whose last move has failed.
+        self._unmoved: set[str] = set()
 
     def news(self, node: Node) -> Iterator[str]:
         """The messages since the last call."""
@@ -81,12 +84,15 @@ class DrainMoves:
             self._began_ns = node.drain_strategy.started_at_ns
         if self._began_ns is None:
             return
+        self._unmoved.clear()
         with suppress(PermissionDenied, NotFound):
             for volume in [
                 each for page in self._session.pages(VOLUME_LIST, namespace="*") for each in page.volumes
             ]:
                 if not volume.copy_of and (volume.node_id == node.id or volume.id in self._said):
                     text = self._text(volume, self._began_ns, has_ended=node.drain_strategy is None)
+                    if _move_error(volume, self._began_ns):
+                        self._unmoved.add(volume.name)
                     has_progress = volume.step and volume.step != Step.WAIT
                     is_due = has_progress and time.monotonic() > self._due_s
                     if is_due or text != self._said.get(volume.id, ""):
@@ -95,15 +101,31 @@ class DrainMoves:
                         yield clean(f'Volume "{volume.name}": {text or "waiting"} {amount(found)}'.strip())
                     self._said[volume.id] = text
 
+    def conclude(self, before: Sequence[Allocation], after: Sequence[Allocation]) -> None:
+        """Takes the node's allocations at the beginning and the end of a complete drain. Raises: Conflict."""
+        if self._unmoved:
+            raise Conflict(
+                clean(
+                    f"the drain has ended, but {', '.join(sorted(self._unmoved))} could not move; the jobs "
+                    f"return with `encamp volume move`, or `encamp node eligibility -enable {short(self._node_id)}`"
+                )
+            )
+        moved = {each.id for each in after if each.desired_description == STOPPED_FOR_VOLUME}
+        await_users(self._session, [each for each in before if each.id in moved])
+
     def _text(self, volume: DynamicVolume, began_ns: int, *, has_ended: bool) -> str:
-        last = volume.operation
         if volume.node_id != self._node_id:
             return f"moved to node {short(volume.node_id)}"
         if volume.step or has_ended:
             return STEPS[volume.step] if volume.step else "stays on the node"
-        if last and last.kind == MOVE and last.error and last.modify_time_ns >= began_ns:
-            return f"the move failed, and is retried within five minutes: {last.error}"
+        if error := _move_error(volume, began_ns):
+            return f"the move failed, and is retried within five minutes: {error}"
         return ""
+
+
+def _move_error(volume: DynamicVolume, since_ns: int) -> str:
+    last = volume.operation
+    return last.error if last and last.kind == MOVE and last.modify_time_ns >= since_ns else ""
 
 
 def await_node(session: Session, volume_id: str, namespace: str, wanted: str = READY) -> DynamicVolume:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from daemon.api.allocs import ALLOC_LIST
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import Conflict, EncampError
@@ -57,6 +57,8 @@ def _started_ns(alloc: Allocation) -> int:
 
 def _is_back(alloc: Allocation, earlier_starts: set[tuple[str, int]]) -> bool:
     """The servers may not have heard of a short pause yet, so it must have a new start."""
+    if alloc.server_terminal and alloc.desired_description != STOPPED_FOR_VOLUME:
+        return True  # somebody has stopped it meanwhile
     is_new = (alloc.id, _started_ns(alloc)) not in earlier_starts
     return did_its_work(alloc) or (is_new and alloc.all_run and not alloc.terminal)
 

@@ -77,10 +77,12 @@ class Fetcher:
         #: downloads in progress, by their key in the cache.
         self._loading: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
-    async def fetch(self, source: Source, artifact: Artifact, folder: Folder, progress: Progress) -> None:
+    async def fetch(
+        self, source: Source, artifact: Artifact, folder: Folder, progress: Progress, *, cached: bool = True
+    ) -> None:
         """Leave the result as `OUT` in the folder. Raises: DownloadFailed, OSError."""
         order = self._order(source, artifact)
-        key = key_of(source) if self._cache.limit_bytes else ""
+        key = key_of(source) if cached and self._cache.limit_bytes else ""
         if not key:
             await self._run(order, folder, progress)
             return

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from typing import Literal
+from typing import Any, Literal
 
 from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.starts import Starts
@@ -81,6 +81,14 @@ class RemoteDriver:
         return await self._host.call(
             self._driver.pull_image(task_id, image, policy, namespace), timeout_s=START_S
         )
+
+    async def preflight(self, config: dict[str, Any], namespace: str) -> None:
+        """Check that a task could start here."""
+        await self._host.call(self._driver.preflight(config, namespace), timeout_s=START_S)
+
+    async def keep_image(self, handle: TaskHandle) -> None:
+        """Keep the image of a paused task."""
+        await self._host.call(self._driver.keep_image(handle))
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of a task's image does not pass."""

@@ -257,6 +257,8 @@ class AllocCore:
         return effects
 
     def _resume(self, input: i.Resume, now_ns: int) -> list[Effect]:
+        if input.rebooted:
+            self._set(checks={})  # or the next agent would take them for results of the new tasks
         match self.record.phase:
             case AllocPhase.WAITING:
                 return [AwaitPredecessor()]

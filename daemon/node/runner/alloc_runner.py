@@ -173,6 +173,17 @@ class AllocRunner:
         tasks = self.core.tasks.values()
         return any(each.spec.role is Role.PRESTART and each.record.phase is Phase.RUNNING for each in tasks)
 
+    @property
+    def killed_writers(self) -> list[str]:
+        """The paused tasks with a writable volume that did not end in time."""
+        group = self.placed.group
+        return [
+            task.name
+            for task in group.tasks
+            if group.keep_anonymous_volumes or not all(each.read_only for each in task.volume_mounts)
+            if self.core.tasks[task.name].was_killed_for_pause
+        ]
+
     def can_pause(self, *, is_move: bool) -> bool:
         """Otherwise a volume operation waits for its end. Batch work would start over."""
         return not self.placed.is_batch and not (is_move and ends_before_move(self.placed.group))
@@ -431,8 +442,10 @@ class AllocRunner:
 
     async def check_replaceable(self) -> None:
         """Raises Conflict if its tasks run only thanks to the files and secrets that they have already."""
-        for runner in () if self.is_leaving else list(self._task_runners.values()):
-            if why := await runner.missing_input():
+        for name, runner in list(self._task_runners.items()):
+            if self.is_leaving or not self.core.tasks[name].record.state.started_at_ns:
+                continue
+            if why := await runner.hooks.obstacle(runner.driver().capabilities):
                 raise Conflict(f'job "{self.placed.job.id}" could not start on another node. {why}')
 
     async def check_space(self) -> None:

@@ -38,6 +38,8 @@ class TaskEffect(Effect, frozen=True, kw_only=True):
 class Launch(TaskEffect, frozen=True, kw_only=True):
     """Start the attempt. Answer: Launched or LaunchFailed, and Exited when it has ended."""
 
+    resumes: TaskHandle | None = None
+
 
 class Recover(TaskEffect, frozen=True, kw_only=True):
     """Take over the running attempt after a restart of the agent. Answer: Recovered or Lost, and Exited when it has
@@ -65,6 +67,8 @@ class StopTask(TaskEffect, frozen=True, kw_only=True):
 
 class Destroy(TaskEffect, frozen=True, kw_only=True):
     """Remove everything that is left of the attempt. Answer: Destroyed."""
+
+    paused: TaskHandle | None = None
 
 
 class SetTimer(Effect, frozen=True, kw_only=True):

@@ -81,6 +81,8 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     is_anew: bool = False
     #: how many of the restarts the restart policy had no part in: requested ones, and those after a reboot.
     other_restarts: int = 0
+    #: the attempt that a volume operation has stopped, until the next one runs.
+    paused: TaskHandle | None = None
     #: file number and offset at which the attempt's standard error begins; None: at the start of the log.
     stderr_start: tuple[int, int] | None = None
 

@@ -12,13 +12,15 @@ Not here: which task may start when, and why one is killed (`alloc_core`).
 from __future__ import annotations
 
 from collections.abc import Callable
+from signal import SIGKILL
 from typing import Any
 
 import msgspec
 
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvariantBroken
-from daemon.model.tasks import TaskEvent
+from daemon.model.tasks import EventType, TaskEvent
+from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
@@ -71,6 +73,14 @@ class TaskCore:
     @property
     def is_running(self) -> bool:
         return self.record.phase == Phase.RUNNING and not self._predates_boot
+
+    @property
+    def was_killed_for_pause(self) -> bool:
+        """Whether it is paused, and did not end within its `kill_timeout`."""
+        ends = [event for event in self.record.state.events if event.type == EventType.TERMINATED]
+        if self.record.paused is None or not ends or self.spec.kill_signal == SIGKILL.name:
+            return False
+        return SIGKILL in (ends[-1].signal, ends[-1].exit_code - 128)
 
     def needs_leader(self) -> bool:
         """Whether a failure now may end the allocation, so that only the servers could bring its work back."""
@@ -163,10 +173,10 @@ class TaskCore:
     # effects on the current attempt
 
     def _launch(self) -> Launch:
-        return Launch(task=self.spec.name, attempt=self.record.attempt)
+        return Launch(task=self.spec.name, attempt=self.record.attempt, resumes=self.record.paused)
 
     def _destroy(self) -> Destroy:
-        return Destroy(task=self.spec.name, attempt=self.record.attempt)
+        return Destroy(task=self.spec.name, attempt=self.record.attempt, paused=self.record.paused)
 
     def _stop_effect(self) -> StopTask:
         return StopTask(
@@ -231,6 +241,8 @@ class TaskCore:
         self._predates_boot = False
         aborting = self.record.phase == Phase.ABORTING
         self._phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
+        if not aborting:
+            self._set(paused=None)
         self._event(task_events.started(now_ns))
         self._state(started_at_ns=now_ns)
         return self._begin_stop(now_ns) if aborting else []
@@ -430,6 +442,8 @@ class TaskCore:
             return []
         self._event(task_events.restart_requested(now_ns, input.reason))
         self._set(after=After.AGAIN)
+        if input.reason == PAUSE_REASON and self.record.handle is not None:
+            self._set(paused=self.record.handle)
         match phase:
             case Phase.DEAD:
                 self._wait_again()

@@ -33,7 +33,7 @@ from daemon.node.runner.output import flush_output
 from daemon.node.runner.specs import role_of, runs_for_ever
 from daemon.node.runner.taskconfig import build, task_id
 from daemon.node.serve.logs import Place
-from plugins.driver import ConfigError, DriverError, ExitResult, TaskNotFound
+from plugins.driver import ConfigError, DriverError, ExitResult, TaskHandle, TaskNotFound
 
 log = logging.getLogger("encamp.node")
 
@@ -111,15 +111,6 @@ class TaskRunner:
         names = names.with_env({**delivered.tokens, **delivered.env})
         return [names.text(arg) for arg in argv]
 
-    async def missing_input(self) -> str:
-        """Why the templates and secrets with which the task has started could not be read again, or ""."""
-        context = self.context
-        if not context.has_delivered or not (context.task.templates or context.task.secrets):
-            return ""
-        from daemon.node.templates.render import Renderer
-
-        return await context.shared(Renderer).obstacle(self.driver().capabilities)
-
     def id_of(self, attempt: int) -> str:
         """The driver's id of an attempt."""
         return task_id(self.context.placed().alloc.id, self._name, attempt)
@@ -149,6 +140,9 @@ class TaskRunner:
                     await self._stop(effect)
                 case Destroy():
                     await self._destroy(effect.attempt)
+                    if effect.paused is not None:
+                        with suppress(DriverError, EncampError, TimeoutError):
+                            await self.driver().keep_image(effect.paused)
                     self._post(i.Destroyed(attempt=effect.attempt))
                 case _:
                     raise TypeError(f"unknown effect {type(effect).__name__}")
@@ -162,7 +156,7 @@ class TaskRunner:
                 async with asyncio.timeout(_CONFIRM_WAIT_S):
                     await self._confirmed.wait()
         try:
-            answer = await self._try_start(attempt)
+            answer = await self._try_start(attempt, effect.resumes)
         except asyncio.CancelledError:
             raise
         except Exception as error:
@@ -202,7 +196,7 @@ class TaskRunner:
             )
         )
 
-    async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
+    async def _try_start(self, attempt: int, resumes: TaskHandle | None) -> i.Launched | i.LaunchFailed:
         # before the first attempt, the allocation's directories have just been written
         if attempt > 1 or self.context.unstored:
             with suppress(TimeoutError):
@@ -221,6 +215,7 @@ class TaskRunner:
         try:
             start = await self.hooks.prestart(driver.capabilities)
             start.has_run = "image" in self.context.task.config and self._deps.has_run(placed, self._name)
+            start.resumes = resumes
             if placed.group.volumes:
                 volumes = {**start.volumes, **self._deps.view().host_volumes}
                 sources = {source_of(each, placed.alloc.index) for each in placed.group.volumes.values()}

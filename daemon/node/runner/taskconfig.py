@@ -36,6 +36,7 @@ from plugins.driver import (
     PortMapping,
     Reservation,
     TaskConfig,
+    TaskHandle,
 )
 
 
@@ -128,6 +129,7 @@ class Start:
     wrote_files: bool = False
     #: as in `TaskConfig`.
     has_run: bool = False
+    resumes: TaskHandle | None = None
 
 
 def task_id(alloc_id: str, task: str, attempt: int) -> str:
@@ -186,6 +188,7 @@ def build(
         namespace=alloc.namespace,
         restricted=bool(placed.job.restricted),
         has_run=start.has_run,
+        resumes=start.resumes,
         group=alloc.task_group,
         task=name,
         config=config,

@@ -213,7 +213,7 @@ class Renderer:
             _, why = await self.try_texts(templates, inputs, self._context.task.secrets)
         except HookError as error:
             why = str(error)
-        return self._context.redact(why)
+        return why
 
     async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
         if self._context.has_delivered:

@@ -62,12 +62,13 @@ class Backups:
         self._progress = progress
         self._members: dict[str, _Member] = {}
         self._may_pause = False
+        self._kills: list[str] = []
         self.listings: dict[str, tuple[Snapshot, ...]] = {}
         self.warnings: list[str] = []
 
     async def perform(self, step: Step, orders: Sequence[RepositoryOrder]) -> None:
         """Raises: EncampError, DriverError, OSError, ValueError."""
-        self.listings, self.warnings = {}, []
+        self.listings, self.warnings = {}, list(self._kills)
         for order in orders:
             restic = Restic(order.access, self._site.config.state_path / "restic")
             record = self._volumes.record(order.storage_id)
@@ -132,7 +133,7 @@ class Backups:
         if await member.restic.prepare():
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
-            await member.restic.check()
+            await member.restic.check(with_cache=member.order.checks_with_cache)
 
     async def _run_actions(self) -> None:
         """An action that several volumes name runs once. An offline backup of an unused volume needs none."""
@@ -178,6 +179,8 @@ class Backups:
         try:
             try:
                 await pause.begin()
+                self._kills = pause.kills
+                self.warnings += self._kills
                 await self._each(partial(self._back_up, Step.PAUSED_BACKUP))
             finally:
                 pause.end()
@@ -208,7 +211,7 @@ class Backups:
 
     async def _check(self, member: _Member) -> None:
         try:
-            await member.restic.check(member.order.parts)
+            await member.restic.check(member.order.parts, with_cache=member.order.checks_with_cache)
         except ResticError as error:
             raise Conflict(f"a snapshot was stored, but it may be unusable: {error}") from None
 

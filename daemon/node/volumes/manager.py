@@ -235,8 +235,8 @@ class VolumeManager:
             self._known(record.storage_id).pause = pause
         return pause
 
-    async def take_offline(self, storage_id: str) -> None:
-        """Pause the users until the volume's move or restore has ended. Raises: Conflict, sqlite3.Error."""
+    async def take_offline(self, storage_id: str) -> list[str]:
+        """Pause the users until the move or restore has ended. Returns warnings. Raises: Conflict, sqlite3.Error."""
         volume = self._known(storage_id)
         record, operation = volume.record, volume.record.operation
         assert operation is not None
@@ -245,7 +245,9 @@ class VolumeManager:
         is_move = operation.source_node_id != operation.target_node_id
         if not volume.pause.is_complete:
             await volume.pause.begin(starts_over=operation.kind == RESTORE, is_move=is_move)
+        warnings = [] if operation.kind == RESTORE else volume.pause.kills
         await self._store.put_volume(storage_id, self._to_store(volume, record))
+        return warnings
 
     async def _end_offline(self, volume: _Volume) -> None:
         record, pause = volume.record, volume.pause

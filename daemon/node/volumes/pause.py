@@ -103,6 +103,16 @@ class Pause:
             each for each in self._site.order.paused_with(users) if each.can_pause(is_move=is_move)
         ]
 
+    @property
+    def kills(self) -> list[str]:
+        """A warning for each task that had not ended by itself."""
+        return [
+            f'task "{name}" of job "{user.placed.job.id}" had to be killed, so it may not have saved all its data; '
+            "raise its kill_timeout, or set the kill_signal that it expects"
+            for user in self._users
+            for name in user.killed_writers
+        ]
+
     def end(self) -> None:
         """Let the tasks start again. Idempotent."""
         self.is_complete = False
@@ -120,4 +130,4 @@ class Volumes(Protocol):
 
     def new_pause(self, records: Sequence[DynamicVolume]) -> Pause: ...
 
-    async def take_offline(self, storage_id: str) -> None: ...
+    async def take_offline(self, storage_id: str) -> list[str]: ...

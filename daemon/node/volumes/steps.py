@@ -117,12 +117,13 @@ class Steps:
                     await self._call(api.NODE_REPORT_STEP, sent := self._report)
 
     async def _work(self, step: Step, grant: api.StepGrant) -> None:
-        for image in grant.images:
-            await self._pull(image)
+        for task in grant.tasks:
+            await self._preflight(task)
         if step.uses_restic:
             await self._run_restic(step, grant)
         elif step is Step.STOP and self._operation.pauses:
-            await self._volumes.take_offline(self._record.storage_id)
+            warnings = await self._volumes.take_offline(self._record.storage_id)
+            self._report = replace(self._report, warning="; ".join(warnings)[:2000])
         elif step in (Step.WAIT, Step.STOP):
             await await_ends(self._site, [self._record], only_batch=step is Step.WAIT)
             if self._operation.source_node_id != self._operation.target_node_id:
@@ -131,13 +132,11 @@ class Steps:
             path = await self._volumes.path(self._record.storage_id)
             await self._copy(path, grant.index, is_final=step is Step.SYNC)
 
-    async def _pull(self, image: api.WantedImage) -> None:
+    async def _preflight(self, task: api.ArrivingTask) -> None:
         try:
-            await self._site.driver("docker").pull_image(
-                self._record.id, image.name, image.policy, image.namespace
-            )
+            await self._site.driver(task.driver).preflight(task.config, task.namespace)
         except DriverError as error:
-            raise Conflict(f'job "{image.job_id}" could not start: {error.message}') from None
+            raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         orders, record = grant.orders, self._record

@@ -16,7 +16,7 @@ from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.volumes.orders import Members
-from daemon.server.volumes.replacements import wanted_images
+from daemon.server.volumes.replacements import arriving_tasks
 from daemon.server.volumes.repositories import Repositories
 from daemon.state.commands import BackupRepositoryUpdate
 
@@ -51,11 +51,11 @@ class VolumeStepEndpoints:
         record = await self._performing(request)
         assert record.operation is not None
         state, access = self._context.state, self._repositories.access
-        images: tuple[api.WantedImage, ...] = ()
+        tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
-            images = wanted_images(state, state.volumes.in_operation(request.operation_id))
+            tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id))
         if not request.step.uses_restic:
-            return api.StepGrant(index=state.index, images=images)
+            return api.StepGrant(index=state.index, tasks=tasks)
         members = Members(state, record)
         if not record.operation.performer:
             return api.StepGrant(index=state.index, access=access(members.repository(record)))
@@ -65,7 +65,7 @@ class VolumeStepEndpoints:
         orders = tuple(
             members.order(each, access(members.repository(each)), today) for each in members.records
         )
-        return api.StepGrant(index=state.index, orders=orders, images=images)
+        return api.StepGrant(index=state.index, orders=orders, tasks=tasks)
 
     @handles(api.NODE_REPORT_STEP)
     async def report_step(self, request: api.StepReport, call: Call) -> Empty:
@@ -89,7 +89,8 @@ class VolumeStepEndpoints:
                     error=error if request.step == Step.PRUNE else None,
                 )
             )
-        return Empty(index=await volumes.end_step(record, request.step, error))
+        warning = request.warning if operation.pauses else ""
+        return Empty(index=await volumes.end_step(record, request.step, error, warning=warning))
 
     async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
         assert record.operation is not None

@@ -389,8 +389,11 @@ class Planner:
                 counts[why] += 1
         if wanted:
             raise Conflict(f'node {wanted.name} cannot take volume "{first.name}": {why}')
+        hint = ". A node that you name need not meet the volume's constraints" if first.constraints else ""
         whys = "; ".join(f"{why} ({count} of {len(nodes)} nodes)" for why, count in counts.most_common(5))
-        raise Conflict(f'no other node can take volume "{first.name}": {whys or "the cluster has none"}')
+        raise Conflict(
+            f'no other node can take volume "{first.name}": {whys or "the cluster has none"}{hint}'
+        )
 
     def _lacks(self, slots: Sequence[Slot]) -> Callable[[int], Iterator[str]]:
         """For a row of the fleet, why these allocations could not run there even with their volumes."""

@@ -44,12 +44,14 @@ class Members:
         if self._operation.kind != BACKUP:
             return replace(order, snapshot=record.operation.snapshot)
         target = find_target(self._state, row.target)
+        verifies = bool(target.verify_data) or row.is_damaged
         schedule, keep = self._retention(record)
         return replace(
             order,
             cluster=writer.id,
             tags=(*writer.tags(target.name), f"backup={self._operation.id[:8]}", schedule),
-            parts=row.due_parts(today) if target.verify_data or row.is_damaged else (),
+            parts=row.due_parts(today) if verifies else (),
+            checks_with_cache=not verifies,
             append_only=target.append_only,
             keep=keep if self._may_remove() else {},
             removable=writer.removable(target.name, row.listed, schedule),
@@ -117,6 +119,8 @@ class Members:
                 "each volume gets its newest snapshot, and these are from different moments; -snapshot chooses a "
                 "common backup, if there is one"
             )
+        elif newer := [name for name, own in listings.items() if own[-1] != chosen[name]]:
+            warning = f"this is the newest backup that has all volumes; there are newer snapshots of {', '.join(newer)}"
         for record in self.records:
             _require_unsuspicious(self.repository(record), chosen[record.copy_of])
         return {name: each.id for name, each in chosen.items()}, warning

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from daemon.api.volume_data import WantedImage
+from daemon.api.volume_data import ArrivingTask
 from daemon.dependencies.gates import Gates
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.volume import DynamicVolume
 from daemon.state.state import State
-
-#: with one of these, only the start of the task itself can get its image.
-_OWN_PULL = frozenset({"auth", "auth_soft_fail", "image_pull_timeout", "load"})
 
 
 def _leaving(state: State, records: Sequence[DynamicVolume]) -> Iterator[tuple[Job, TaskGroup]]:
@@ -38,17 +35,17 @@ def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int
     return ""
 
 
-def wanted_images(state: State, records: Sequence[DynamicVolume]) -> tuple[WantedImage, ...]:
-    """The images that the destination gets before anything is stopped."""
-    found = []
-    for job, group in _leaving(state, records):
-        for config in (task.config for task in group.tasks if task.driver == "docker"):
-            name = config.get("image")
-            if not isinstance(name, str) or "${" in name or not _OWN_PULL.isdisjoint(config):
-                continue
-            policy = "never" if config.get("pull_policy") == "never" else "missing"
-            if config.get("force_pull") is True:
-                policy = "always"
-            namespace = job.namespace if job.restricted else ""
-            found.append(WantedImage(job_id=job.id, name=name, policy=policy, namespace=namespace))
-    return tuple(dict.fromkeys(found))
+def arriving_tasks(state: State, records: Sequence[DynamicVolume]) -> tuple[ArrivingTask, ...]:
+    """The containers that the destination checks before anything is stopped."""
+    found = {
+        (job.id, group.name, task.name): ArrivingTask(
+            job_id=job.id,
+            driver=task.driver,
+            config=task.config,
+            namespace=job.namespace if job.restricted else "",
+        )
+        for job, group in _leaving(state, records)
+        for task in group.tasks
+        if "image" in task.config
+    }
+    return tuple(found.values())

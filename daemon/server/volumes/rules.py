@@ -15,7 +15,7 @@ from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.backup import AGENT_RESTARTED
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
-from daemon.model.enums import JobType
+from daemon.model.enums import JobType, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
@@ -102,6 +102,8 @@ def blocking_groups(
         }
         if is_overdue:
             is_allowed = not absent
+        elif any(_is_coming_up(alloc, budget) for alloc in allocs):
+            is_allowed = False
         else:
             is_allowed = len(absent) < max_parallel and len(budget.reserve(allocs, max_parallel)) == len(
                 allocs
@@ -109,6 +111,14 @@ def blocking_groups(
         if not is_allowed:
             blocking.append((key, name))
     return blocking
+
+
+def _is_coming_up(alloc: Allocation, budget: Budget) -> bool:
+    """Operations that follow each other must not keep an instance from ever serving."""
+    has_started = all(task.state is not TaskStateName.PENDING for task in alloc.task_states.values())
+    return (
+        alloc.began and has_started and not alloc.terminal and budget.status(alloc) is Availability.STARTING
+    )
 
 
 def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, now_ns: int) -> set[str]:

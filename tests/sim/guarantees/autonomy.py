@@ -39,7 +39,8 @@ class AutonomyChecker:
         job_id = task.config.job_id
         if observer.timeline.since(task.ended_s, job_id) & {"hang-prestart", "purge-variable"}:
             return False
-        return has_server or not any(spec.templates for spec in observer.records.group(job_id).tasks)
+        gets_variables = has_server and (observer.is_calm or observer.records.is_known_to_have_run(task))
+        return gets_variables or not any(spec.templates for spec in observer.records.group(job_id).tasks)
 
     def _check(self, task):
         observer = self._observer

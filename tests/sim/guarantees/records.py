@@ -57,6 +57,10 @@ class Records:
         alloc = self._alloc(task)
         return alloc is not None and alloc.desired_status == "run" and not alloc.next_allocation
 
+    def is_known_to_have_run(self, task):
+        """Only then does a server without a leader hand out its variables."""
+        return self._alloc(task).began
+
     def is_withdrawn(self, task):
         """A label: the node has deregistered the task's services, as it does before a restart."""
         return not self._state.services.of_alloc(task.config.alloc_id)

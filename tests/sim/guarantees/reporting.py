@@ -63,8 +63,15 @@ class ReportingChecker:
         self._shown[job_id] = health
         # a node may have booted since the last sample
         self._observer.note_power()
-        if health == "healthy" and self._observer.missing(job_id) and self._has_lasted(job_id, NOTICE_S):
+        if health == "healthy" and self._is_noticeable(job_id) and self._has_lasted(job_id, NOTICE_S):
             self._report_outage("healthy-in-outage", job_id, "it is shown as healthy", health)
+
+    def _is_noticeable(self, job_id):
+        """One instance may begin to hang just before another recovers, and no check can have seen that yet."""
+        observer = self._observer
+        hanging = (task for task in observer.running(job_id) if task.hangs)
+        just_now = sum(task.responded_until_s > observer.now_s - NOTICE_S for task in hanging)
+        return observer.missing(job_id) > just_now
 
     def awaited_recoveries(self):
         """The open alerts that a run should wait for. After several relapses, the wait would be too long."""

@@ -7,6 +7,9 @@ import re
 import shutil
 import subprocess
 import tempfile
+import threading
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -435,3 +438,45 @@ def test_a_backup_has_a_write_to_a_page_that_was_dirty_during_the_one_before(pla
         site.type("volume", "backup", "pg")
         site.type("volume", "restore", "pg")
         assert (folder(site, "pg") / "mapped").read_bytes() == b"new"
+
+
+@pytest.mark.long
+def test_the_cache_of_a_node_hides_no_damaged_index(place):
+    with running(place / "c", "127.0.189", nodes=1) as site:
+        deploy(site)
+        index = next(place.glob("backups/default.pg.*/index/*"))
+        index.write_bytes(index.read_bytes()[::-1])
+        site.type("volume", "backup", "pg", fails="the check of the repository has failed")
+        await_starts(site, 2)
+
+
+@pytest.mark.long
+def test_a_task_that_a_pause_must_kill_causes_a_warning(place):
+    with running(place / "c", "127.0.190", nodes=2) as site:
+        deploy(site)
+        assert "kill_timeout" not in site.type("volume", "backups", "pg")
+        site.type("job", "run", text=JOB.replace("date +%N", "trap '' INT TERM; date +%N"))
+        for verb in ("backup", "move"):
+            assert "had to be killed" in stderr_of(site, "volume", verb, "pg")
+        assert "kill_timeout" in site.type("volume", "backups", "pg")
+
+
+@pytest.mark.long
+def test_a_job_whose_artifact_is_gone_is_not_moved_and_its_drain_fails(place):
+    (place / "file").write_text("content")
+    handler = partial(SimpleHTTPRequestHandler, directory=place)
+    with (
+        HTTPServer(("127.0.191.9", 0), handler) as server,
+        running(place / "c", "127.0.191", nodes=2) as site,
+    ):
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        deploy(site)
+        artifact = f'artifact {{ source = "http://127.0.191.9:{server.server_port}/file" }}\n'
+        site.type("job", "run", text=JOB.replace("config {", artifact + "config {"))
+        site.type("volume", "move", "pg")
+        (place / "file").unlink()
+        site.type("volume", "move", "pg", fails="artifact is unavailable")
+        await_starts(site, 4)
+        drain = ("node", "drain", "-enable", "-yes", "-move-volumes", "-deadline", "20s")
+        site.type(*drain, status(site, "pg")["NodeID"], fails="could not move")
+        server.shutdown()

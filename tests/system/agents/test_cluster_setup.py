@@ -137,7 +137,7 @@ def test_certificates_are_renewed_under_steady_requests_and_follow_a_new_ca(mach
     assert "encamp_certificate_remaining_seconds" in first.as_root("operator", "metrics")
     first.as_root("operator", "snapshot", "save", "before.snap")
     rotated = first.as_root("cluster", "ca", "-rotate")
-    assert "ACL tokens" in first.as_root("operator", "snapshot", "restore", "-yes", "before.snap", code=None)
+    assert "Restored" in first.as_root("operator", "snapshot", "restore", "-yes", "before.snap")
     assert first.as_root("cluster", "ca") == rotated
     wait_for(
         "the old CA to end",

@@ -113,3 +113,10 @@ async def test_a_repository_is_created_however_an_old_restic_says_that_it_is_mis
     old.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert await Restic(RepositoryAccess(location="b2:bucket:r", password="p")).prepare()
+
+
+def test_restic_does_not_start_after_its_agent_has_exited():
+    words = python_command("daemon.restic", "", "/bin/echo", "started")
+    for parent, output in ((os.getpid(), "started\n"), (os.getppid(), "")):
+        env = os.environ | {"ENCAMP_PARENT": str(parent)}
+        assert subprocess.run(words, env=env, capture_output=True, text=True).stdout == output

@@ -21,7 +21,7 @@ from daemon.fetch.order import printable, shown, size
 from daemon.jobspec.artifact_source import Source, SourceError, read_source
 from daemon.jobspec.rules.artifacts import links_problem, mode_problem
 from daemon.model.artifact import Artifact
-from daemon.model.base import encode
+from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import InvalidInput
 from daemon.model.tasks import EventType
 from daemon.node.artifacts import staging
@@ -33,7 +33,7 @@ from daemon.node.runner import task_events
 from daemon.node.runner.hooks.base import HookError, TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates.files import parts_of
-from plugins.driver import DriverError
+from plugins.driver import Capabilities, DriverError
 from plugins.folder import Folder
 from plugins.supervisor.users import find_account
 
@@ -41,6 +41,8 @@ from plugins.supervisor.users import find_account
 _CONCURRENCY = 3
 #: seconds until the first progress event; the interval then doubles.
 FIRST_PROGRESS_S = 10.0
+#: one move asks several times whether the artifacts can still be downloaded.
+_PROVEN_NS = 60 * NS_PER_S
 _IN_SECRETS = re.compile(r"(\.?/)?secrets(/|$)|\$\{NOMAD_SECRETS_DIR\}")
 
 
@@ -78,6 +80,8 @@ class _Download:
 class ArtifactHook(TaskHook):
     """Downloads the artifacts of one task."""
 
+    _proven_until_ns = 0
+
     async def prestart(self, start: Start) -> None:
         """Download the artifacts that the task does not have yet."""
         layout, task = self.context.layout, self.context.task
@@ -100,6 +104,31 @@ class ArtifactHook(TaskHook):
         await in_thread(staging.write_marks, layout, task.name, done)
         if problems:
             raise ArtifactError("; ".join(problems.values()))
+
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        """Downloads the artifacts again, past the cache, and discards them."""
+        context = self.context
+        if context.deps.now_ns() < self._proven_until_ns:
+            return ""
+        names = context.interpolator(capabilities, context.delivered)
+        for artifact in context.task.artifacts:
+            stack = ExitStack()
+            try:
+                download = self._plan(_interpolated(artifact, names), "")
+                folder = await self._stage(stack)
+                await context.deps.fetcher.fetch(
+                    download.source, download.artifact, folder, download.progress, cached=False
+                )
+            except (ArtifactError, DownloadFailed) as error:
+                return f"Its artifact is unavailable: {error}"
+            finally:
+                await in_thread(stack.close)
+        self._proven_until_ns = context.deps.now_ns() + _PROVEN_NS
+        return ""
+
+    async def _stage(self, stack: ExitStack) -> Folder:
+        made = staging.staging(self.context.layout, self.context.name, *downloader())
+        return await in_thread(stack.enter_context, made)
 
     def _plan(self, artifact: Artifact, user: str) -> _Download:
         """Validate an interpolated artifact. Raises: ArtifactError."""
@@ -139,8 +168,7 @@ class ArtifactHook(TaskHook):
 
         async def fetch(download: _Download) -> Folder:
             async with limit:
-                made = staging.staging(self.context.layout, self.context.name, *downloader())
-                folder = await in_thread(stack.enter_context, made)
+                folder = await self._stage(stack)
                 await self.context.deps.fetcher.fetch(
                     download.source, download.artifact, folder, download.progress
                 )

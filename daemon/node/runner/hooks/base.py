@@ -60,6 +60,10 @@ class TaskHook:
     async def poststart(self, running: Running) -> None:
         """Run in the background after a start or recovery. Cancelled when the attempt is destroyed."""
 
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        """Why `prestart` would fail in a new allocation, although it has succeeded in this one; or ""."""
+        return ""
+
     async def stop(self) -> None:
         """Release what the task held, after all tasks of the allocation have ended. Not called when the agent exits.
 

@@ -80,6 +80,13 @@ class HookChain:
             self._scope.spawn(run(entry), f"{self._context.name}/{entry.path}") for entry in self._entries
         ]
 
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        """Why the task could not start in a new allocation, or ""."""
+        for entry in self._entries:
+            if why := await self._hook(entry).obstacle(capabilities):
+                return self._context.redact(why)
+        return ""
+
     def cancel_poststart(self) -> None:
         """Cancel the background work of all hooks."""
         while self._poststarts:

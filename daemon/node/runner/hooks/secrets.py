@@ -5,6 +5,7 @@ from __future__ import annotations
 from daemon.node.runner.hooks.base import TaskHook
 from daemon.node.runner.taskconfig import Start
 from daemon.node.templates.render import RESTART_PATIENCE_S, NoData, Renderer
+from plugins.driver import Capabilities
 
 
 class SecretHook(TaskHook):
@@ -22,6 +23,9 @@ class SecretHook(TaskHook):
             start.delivered.secrets |= context.delivered.secrets
             start.delivered.inherit_values(context.delivered)
         start.delivered.first += renderer.values()
+
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        return await self.context.shared(Renderer).obstacle(capabilities)
 
     async def stop(self) -> None:
         self.context.shared(Renderer).close()

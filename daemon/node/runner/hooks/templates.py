@@ -126,6 +126,9 @@ class TemplateHook(TaskHook):
             await changed.wait_past(seen, timeout_s=retry_s)
             await pacing.debounce(templates, changed)
 
+    async def obstacle(self, capabilities: Capabilities) -> str:
+        return await self._renderer.obstacle(capabilities)
+
     async def stop(self) -> None:
         """Stop watching the data. Until now it was kept between attempts, so that a restart needs no server."""
         self._renderer.close()

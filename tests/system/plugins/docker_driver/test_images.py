@@ -404,3 +404,38 @@ async def test_a_restart_does_not_wait_long_for_a_registry_that_hangs(
             assert "0.5 s" in drivers.events.text()
         finally:
             client.remove_image(name)
+
+
+async def test_a_paused_task_resumes_with_its_image_and_asks_no_registry(drivers, make_task):
+    driver = drivers.make()
+    paused = await driver.start(make_task("true"))
+    await driver.destroy(paused.task_id)
+    await driver.keep_image(paused)
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        config = {"image": f"127.0.0.1:{refusing.getsockname()[1]}/app", "force_pull": True}
+        task = replace(make_task("true", config=config), resumes=paused)
+        await driver.start(task)
+    assert (await asyncio.wait_for(driver.wait(task.id), END_S)).successful
+
+
+@pytest.mark.parametrize(
+    ("config", "why"),
+    [
+        ({"cap_add": ["net_admin"]}, "allow_caps"),
+        ({"privileged": True, "image": "${meta.image}"}, "allow_privileged"),
+        ({"volumes": ["${meta.path}:/a", "/srv:/b"]}, "allowed_paths"),
+        ({"image": "absent:1"}, "has no image"),
+    ],
+)
+async def test_a_preflight_finds_what_would_fail_the_start(drivers, config, why):
+    driver = drivers.make()
+    good = {
+        "image": BUSYBOX,
+        "pull_policy": "never",
+        "volumes": ["local/a:/a", "../alloc/b:/b"],
+        "args": ["${A}"],
+    }
+    await driver.preflight(good, "")
+    with pytest.raises(DriverError, match=why):
+        await driver.preflight(good | config, "")

@@ -1,0 +1,49 @@
+"""Judges the config block of a task that has no allocation on this node yet, and so cannot be interpolated."""
+
+from typing import Any
+
+from plugins.docker_driver.config import DockerConfig
+from plugins.docker_driver.mounts import task_mounts
+from plugins.docker_driver.permissions import capabilities, check_privileges, security_options
+from plugins.docker_driver.settings import DockerSettings
+from plugins.driver import LogConfig, TaskConfig
+
+
+def _is_literal(value: object) -> bool:
+    return "${" not in repr(value)
+
+
+def task_of(config: dict[str, Any]) -> TaskConfig:
+    """A stand-in with the values that do not depend on the allocation. Nothing is created for it."""
+    known = {"image": "unknown"}
+    for key, value in config.items():
+        literal: Any = list(filter(_is_literal, value)) if isinstance(value, list) else value
+        # the network may be that of another task
+        if _is_literal(literal) and literal != [] and key != "network_mode":
+            known[key] = literal
+    return TaskConfig(
+        id="preflight",
+        alloc_id="preflight",
+        alloc_name="",
+        job_id="",
+        namespace="",
+        group="",
+        task="task",
+        logs=LogConfig(dir=""),
+        config=known,
+        alloc_dir="/preflight/alloc",
+        task_dir="/preflight/task",
+    )
+
+
+def knows_image(config: dict[str, Any]) -> bool:
+    keys = ("image", "auth", "pull_policy")
+    return "load" not in config and _is_literal([config.get(key) for key in keys])
+
+
+def check_permissions(task: TaskConfig, config: DockerConfig, settings: DockerSettings) -> None:
+    """Blocking. Raises: DriverError."""
+    check_privileges(config, settings)
+    capabilities(config, settings)
+    security_options(config)
+    task_mounts(task, config, settings)
