@@ -17,3 +17,9 @@ def test_a_cluster_survives(name):
 @pytest.mark.thorough
 def test_overlapping_operations_keep_the_guarantees():
     assert check(1, "mixed_alone").operations > 5
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [26026, 26106, 26189, 26272])
+def test_rare_overlaps_that_have_shown_faults(seed):
+    check(seed, "mixed")

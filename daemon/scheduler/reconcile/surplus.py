@@ -2,8 +2,8 @@
 
 Theory: first, all old allocations stop whose names promoted canaries have taken. If there are still too many, these
 stop next: failed ones that would be replaced, then those that are moving, then numbers beyond the count, duplicates of
-a number, and the highest numbers. With the disruption budget, numbers beyond the count and duplicates of an older
-version come before all of these, and surplus instances that serve stay until the remaining ones are available.
+a number, and the highest numbers. With the disruption budget, numbers beyond the count come before all of these, and
+surplus instances that serve stay until the remaining ones are available.
 """
 
 from __future__ import annotations
@@ -27,16 +27,19 @@ def stop_surplus(at: GroupFacts, ended: Ended) -> None:
     sets = at.sets
     count = at.group.count
     at.pacing.forget_stopped()
+    retiring = []
     for pool in (sets.untainted, sets.migrate):
-        for alloc in taken_over(pool, at.deployment, at.job.job.job_modify_index):
-            if at.pacing.may_retire(alloc):
-                at.decision.stops.append(Stop(alloc, TAKEN_OVER))
+        retiring += taken_over(pool, at.deployment, at.job.job.job_modify_index)
+    if at.pacing.paces_updates:
+        retiring += _take_outdated_duplicates((sets.untainted, sets.migrate))
+    for alloc in retiring:
+        if at.pacing.may_retire(alloc):
+            at.decision.stops.append(Stop(alloc, TAKEN_OVER))
     pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
     unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
     excess = sum(map(len, pools)) - unknown - count
     if excess > 0 and at.pacing.paces_updates:
         surplus = _take_beyond_count(pools, excess, count)
-        surplus += _take_outdated_duplicates((sets.migrate, sets.untainted), excess - len(surplus), count)
         surplus += take_surplus(pools, excess - len(surplus), count)
         _stop_unless_needed(at, surplus)
         _repair_remaining(at, ended)
@@ -53,22 +56,20 @@ def _take_beyond_count(pools: tuple[list[Allocation], ...], excess: int, count: 
     return taken
 
 
-def _take_outdated_duplicates(
-    pools: tuple[list[Allocation], ...], excess: int, count: int
-) -> list[Allocation]:
+def _take_outdated_duplicates(pools: tuple[list[Allocation], ...]) -> list[Allocation]:
     """A promoted canary leaves one if its deployment is superseded before the old instance can be spared."""
+    if len({alloc.name for pool in pools for alloc in pool}) == sum(map(len, pools)):
+        return []
     running = [
         alloc
         for pool in pools
         for alloc in pool
-        if alloc.client_status is ClientStatus.RUNNING and not alloc.terminal
+        if alloc.client_status is ClientStatus.RUNNING and not (alloc.terminal or alloc.is_canary)
     ]
     newest = {
-        alloc.index: alloc.job_spec_index for alloc in sorted(running, key=lambda each: each.job_spec_index)
+        alloc.name: alloc.job_spec_index for alloc in sorted(running, key=lambda each: each.job_spec_index)
     }
-    taken = take_surplus(
-        [[alloc for alloc in running if alloc.job_spec_index < newest[alloc.index]]], excess, count
-    )
+    taken = [alloc for alloc in running if alloc.job_spec_index < newest[alloc.name]]
     for pool in pools:
         _remove(pool, taken)
     return taken

@@ -467,7 +467,7 @@ def test_a_job_whose_artifact_is_gone_is_not_moved_and_its_drain_fails(place):
     handler = partial(SimpleHTTPRequestHandler, directory=place)
     with (
         HTTPServer(("127.0.191.9", 0), handler) as server,
-        running(place / "c", "127.0.191", nodes=2) as site,
+        running(place / "c", "127.0.191", nodes=2, client="artifact { allow_loopback = true }") as site,
     ):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         deploy(site)

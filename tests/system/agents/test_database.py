@@ -146,14 +146,17 @@ class Site(Meanwhile):
 
 
 @contextmanager
-def running(place, subnet, *, servers=1, nodes=3, keys=None):
+def running(place, subnet, *, servers=1, nodes=3, keys=None, client=""):
     cluster = LocalCluster(place, servers=servers, nodes=nodes, subnet=subnet)
     cluster.keys = keys or cluster.keys
     try:
         cluster.write()
         for each in (place, *(node.place for node in cluster.nodes.values())):
             each.chmod(0o755)
-        cluster.start()
+        for member in cluster.members.values():
+            config = member.place / "agent.hcl"
+            config.write_text(config.read_text().replace("client {", f"client {{\n{client}"))
+            member.start()
         (site := Site(cluster)).wait("the nodes", site.hosts.is_whole)
         yield site
     finally:
