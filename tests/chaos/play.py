@@ -37,7 +37,10 @@ def play(cluster: Cluster, round_: Round) -> Result:
             ended_s = time.monotonic()
         # what the last command has ordered may not have reached the clients yet
         pause(max(0, ended_s + 12 - time.monotonic()))
-        is_clean = _recovers(cluster, ended_s) and _servers_respond(cluster) and _resolves_alerts(cluster)
+        is_clean = _recovers(cluster, ended_s) and _servers_respond(cluster)
+        if is_clean:
+            _repeat_failed_backup(cluster)
+            is_clean = _resolves_alerts(cluster)
         # a job that does not serve has been reported already
         if cluster.clients.is_served("db"):
             audits.rows(cluster)
@@ -86,6 +89,12 @@ def _servers_respond(cluster: Cluster) -> bool:
             cluster.timeline.report(3, "no-api", machine.name, str(failure))
             return False
     return True
+
+
+def _repeat_failed_backup(cluster: Cluster) -> None:
+    """Its alert says so, and stays until then. Now that the faults are over, it must succeed."""
+    if any("backup has failed" in text for _, text in cluster.timeline.remarks):
+        _act(cluster, Round(("backup",)), "backup")
 
 
 def _resolves_alerts(cluster: Cluster) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Sequence
 
@@ -34,7 +35,7 @@ def await_users(session: Session, before: Sequence[Allocation]) -> None:
                 break
             time.sleep(_POLL_S)
     for alloc in waiting:
-        advice = f"see `encamp job why {alloc.job_id}`"
+        advice = f"see `encamp job why {shlex.quote(alloc.job_id)}`"
         if why := _failure(alloc):
             raise Conflict(clean(f"the data is safe, but {alloc.name} cannot start again: {why}; {advice}"))
         session.console.warn(clean(f"{alloc.name} has not started again yet; {advice}"))

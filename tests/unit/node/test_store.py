@@ -426,9 +426,9 @@ async def test_a_job_whose_end_was_not_stored_runs_again_only_if_no_server_knows
             raise sqlite3.OperationalError("database or disk is full")
         await put_record(store, alloc_id, record)
 
-    async def counted(runner, attempt):
+    async def counted(runner, attempt, resumes):
         attempts.append(attempt)
-        return await start(runner, attempt)
+        return await start(runner, attempt, resumes)
 
     monkeypatch.setattr(task_runner.TaskRunner, "_try_start", counted)
     monkeypatch.setattr(NodeStore, "put_record", full_after_the_start)
