@@ -116,6 +116,8 @@ class ArrivingTask(Wire, frozen=True, kw_only=True):
     job_id: str
     driver: str
     config: dict[str, Any]
+    #: the account that it needs on the host.
+    user: str = ""
     namespace: str = ""
 
 

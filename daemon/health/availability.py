@@ -181,6 +181,11 @@ class Assessor:
             return False
         if self._group.has_checks and not services:
             return False
+        # the group's aliases are listed before the services of its tasks
+        main = (task for task in self._spec(alloc).tasks if task.lifecycle is None)
+        checked = {task.name for task in main if any(service.checks for service in task.services)}
+        if checked - {service.task for service in services}:
+            return False
         if alloc.is_unhealthy:
             return self.of(alloc) is Availability.AVAILABLE
         return alloc.is_healthy or not needs_verdict

@@ -73,8 +73,17 @@ class Allocations:
             self._scope.spawn(self._resume(runner, self.deps.now_ns()), runner.alloc_id)
 
     async def _resume(self, runner: AllocRunner, now_ns: int) -> None:
-        if self.deps.rebooted and (others := ordering.siblings(runner, self.runners.values())):
-            await ordering.await_dependencies(runner, others, now_ns)
+        if self.deps.rebooted:
+            await self._run_in_order(runner, now_ns)
+        elif any(task.record.paused for task in runner.core.tasks.values()):
+            await self._run_in_order(runner)
+        else:
+            await self._run(runner)
+
+    async def _run_in_order(self, runner: AllocRunner, since_ns: int = 0) -> None:
+        """Only those of its dependencies count as ready that have started since that time."""
+        if others := ordering.siblings(runner, self.runners.values()):
+            await ordering.await_dependencies(runner, others, since_ns)
         await self._run(runner)
 
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
@@ -230,7 +239,9 @@ class Allocations:
             self._reporter.refuse(alloc, error.message)
             return
         runner = self._add(placed, None)
-        self._scope.spawn(self._run(runner), runner.alloc_id)
+        # the servers do not look past a dependency that has completed, such as a migration
+        has_moved = job.colocate and alloc.previous_allocation not in ("", *self.runners)
+        self._scope.spawn(self._run_in_order(runner) if has_moved else self._run(runner), runner.alloc_id)
         self._collector.wake()
 
     def _changed(self, runner: AllocRunner, alloc: Allocation, job: Job | None) -> None:

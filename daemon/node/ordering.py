@@ -62,7 +62,7 @@ def siblings(runner: AllocRunner, runners: Iterable[AllocRunner]) -> list[AllocR
 
 
 async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boot_ns: int) -> None:
-    """After a reboot or a pause: wait until each group that it needs has a ready allocation, if it has any here."""
+    """After a reboot, pause or move: wait until each group that it needs has a ready allocation, if it has any here."""
     job = runner.placed.job
 
     def is_met(name: str, condition: str) -> bool:
@@ -76,7 +76,8 @@ async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boo
 
 def _is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:
     # the record says that the tasks run, until the runner finds out that they are gone
-    if (well_since_ns(runner.core.tasks.values()) or 0) < boot_ns:
+    since_ns = well_since_ns(runner.core.tasks.values())
+    if since_ns is None or since_ns < boot_ns:
         return False
     if condition == "started" or not runner.placed.group.has_checks:
         return True

@@ -484,6 +484,10 @@ class DockerDriver(Driver):
         except ConfigError:
             return  # it needs a key that was left out
         await asyncio.to_thread(preflight.check_permissions, task, known, self.settings)
+        if self.engine.address.socket_path:
+            await asyncio.to_thread(preflight.check_host_paths, known)
+        if network := preflight.named_network(config):
+            await self.engine.call(lambda client: client.inspect_network(network))
         if preflight.knows_image(config):
             force = known.force_pull or known.pull_policy == "always"
             image_id = await self.launcher.pull(

@@ -1,12 +1,13 @@
 """Judges the config block of a task that has no allocation on this node yet, and so cannot be interpolated."""
 
+import os
 from typing import Any
 
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.mounts import task_mounts
 from plugins.docker_driver.permissions import capabilities, check_privileges, security_options
 from plugins.docker_driver.settings import DockerSettings
-from plugins.driver import LogConfig, TaskConfig
+from plugins.driver import DriverError, LogConfig, TaskConfig
 
 
 def _is_literal(value: object) -> bool:
@@ -47,3 +48,20 @@ def check_permissions(task: TaskConfig, config: DockerConfig, settings: DockerSe
     capabilities(config, settings)
     security_options(config)
     task_mounts(task, config, settings)
+
+
+def check_host_paths(config: DockerConfig) -> None:
+    """For an engine on this machine. Blocking. Raises: DriverError."""
+    sources = [each.source for each in (*config.mount, *config.mounts) if each.type == "bind"]
+    for path in (*sources, *(each.host_path for each in config.devices)):
+        if path.startswith("/") and not os.path.exists(path):
+            raise DriverError(f"the host path {path} does not exist")
+
+
+def named_network(config: dict[str, Any]) -> str:
+    """The network that an operator must have created, or ""."""
+    mode = str(config.get("network_mode", ""))
+    is_built_in = (
+        mode in ("bridge", "default", "host", "none", "private", "slirp4netns", "pasta") or ":" in mode
+    )
+    return mode if _is_literal(mode) and not is_built_in else ""

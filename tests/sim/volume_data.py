@@ -41,6 +41,8 @@ class VolumeData:
         self.snapshots = defaultdict(list)
         #: volume -> what restic lists. The id of a snapshot ends with its position in `snapshots`.
         self.listed = defaultdict(list)
+        #: the paths that restores have filled.
+        self.restored = set()
         #: the share of steps that fail.
         self.failure_rate = 0.0
         self._accesses = []
@@ -125,6 +127,7 @@ class MemoryRestic:
 
     async def restore(self, snapshot, folder, progress):
         await self._data.take_time()
+        self._data.restored.add(folder)
         self._data.directories[folder] = self._data.snapshots[self._volume][int(snapshot[4:], 16)]
 
     async def _do_nothing(self, *_, **__):

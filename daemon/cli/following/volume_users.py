@@ -11,23 +11,29 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.completion import did_its_work
-from daemon.model.enums import ClientStatus, TaskStateName
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError
-from daemon.model.tasks import START_FAILURES
 
 _WAIT_S = 30.0
 _POLL_S = 0.2
+#: how long a replacement must run without a crash, unless it is judged healthy before.
+_PROOF_S = 10.0
 
 
 def await_users(session: Session, before: Sequence[Allocation]) -> None:
     """`before`: the volume's users when the operation began. A slow start is only a warning. Raises: Conflict."""
     waiting = [each for each in before if each.all_run and not each.terminal]
-    starts = {(each.id, _started_ns(each)) for each in waiting}
+    starts = {each.id: _started_ns(each) for each in waiting}
+    running_since_s: dict[str, float] = {}
     until_s = time.monotonic() + _WAIT_S
     with session.console.patience("the tasks to start again"):
         while True:
             try:
-                waiting = [each for each in _successors(session, waiting) if not _is_back(each, starts)]
+                waiting = [
+                    each
+                    for each in _successors(session, waiting)
+                    if not _is_back(each, starts, running_since_s)
+                ]
             except EncampError:
                 return  # the token may lack the right to read jobs
             has_failed = any(each.client_status == ClientStatus.FAILED for each in waiting)
@@ -38,7 +44,8 @@ def await_users(session: Session, before: Sequence[Allocation]) -> None:
         advice = f"see `encamp job why {shlex.quote(alloc.job_id)}`"
         if why := _failure(alloc):
             raise Conflict(clean(f"the data is safe, but {alloc.name} cannot start again: {why}; {advice}"))
-        session.console.warn(clean(f"{alloc.name} has not started again yet; {advice}"))
+        if alloc.id not in running_since_s:
+            session.console.warn(clean(f"{alloc.name} has not started again yet; {advice}"))
 
 
 def _successors(session: Session, allocs: Sequence[Allocation]) -> list[Allocation]:
@@ -56,18 +63,22 @@ def _started_ns(alloc: Allocation) -> int:
     return max((task.started_at_ns for task in alloc.task_states.values()), default=0)
 
 
-def _is_back(alloc: Allocation, earlier_starts: set[tuple[str, int]]) -> bool:
-    """The servers may not have heard of a short pause yet, so it must have a new start."""
-    if alloc.server_terminal and alloc.desired_description != STOPPED_FOR_VOLUME:
-        return True  # somebody has stopped it meanwhile
-    is_new = (alloc.id, _started_ns(alloc)) not in earlier_starts
-    return did_its_work(alloc) or (is_new and alloc.all_run and not alloc.terminal)
+def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s: dict[str, float]) -> bool:
+    is_unwanted = alloc.server_terminal and alloc.desired_description != STOPPED_FOR_VOLUME
+    if is_unwanted or did_its_work(alloc):
+        return True
+    if alloc.terminal or not alloc.all_run:
+        running_since_s.pop(alloc.id, None)
+        return False
+    if alloc.id in earlier_starts:
+        # the servers may not have heard of a short pause yet
+        return _started_ns(alloc) != earlier_starts[alloc.id]
+    now_s = time.monotonic()
+    return alloc.is_healthy or now_s - running_since_s.setdefault(alloc.id, now_s) >= _PROOF_S
 
 
 def _failure(alloc: Allocation) -> str:
     for task in alloc.task_states.values():
-        if task.state != TaskStateName.RUNNING:
-            for event in reversed(task.events):
-                if event.type in START_FAILURES and event.time_ns > task.started_at_ns:
-                    return event.lines[0]
+        if task.is_crashing and task.cause is not None:
+            return task.cause.lines[0]
     return "it has failed" if alloc.client_status == ClientStatus.FAILED else ""

@@ -36,6 +36,7 @@ from daemon.node.volumes.pause import Volumes, await_ends, check_replaceable
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
+from plugins.supervisor.users import find_account
 
 log = logging.getLogger("encamp.volumes")
 
@@ -134,6 +135,8 @@ class Steps:
 
     async def _preflight(self, task: api.ArrivingTask) -> None:
         try:
+            if task.user:
+                await in_thread(find_account, task.user)
             await self._site.driver(task.driver).preflight(task.config, task.namespace)
         except DriverError as error:
             raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from daemon.api.volume_data import ArrivingTask
 from daemon.dependencies.gates import Gates
 from daemon.model.enums import JobType
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.volume import DynamicVolume
 from daemon.state.state import State
 
@@ -36,16 +36,21 @@ def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int
 
 
 def arriving_tasks(state: State, records: Sequence[DynamicVolume]) -> tuple[ArrivingTask, ...]:
-    """The containers that the destination checks before anything is stopped."""
+    """The tasks that the destination checks before anything is stopped."""
     found = {
         (job.id, group.name, task.name): ArrivingTask(
             job_id=job.id,
             driver=task.driver,
             config=task.config,
+            user=_host_user(task),
             namespace=job.namespace if job.restricted else "",
         )
         for job, group in _leaving(state, records)
         for task in group.tasks
-        if "image" in task.config
+        if "image" in task.config or _host_user(task)
     }
     return tuple(found.values())
+
+
+def _host_user(task: Task) -> str:
+    return task.user if task.driver in ("exec", "raw_exec", "java") and "${" not in task.user else ""

@@ -62,7 +62,7 @@ class BackupChecker:
         if during & _EVICTIONS:
             return
         # only a backup keeps the allocation with its rendered templates
-        if "purge-variable" in during and operations != {"backup"}:
+        if "purge-variable" in during and (operations != {"backup"} or observer.records.is_dismissed(task)):
             return
         message = f"{task} was stopped for a {min(operations)}, and does not run again"
         observer.report(4, "not-resumed", job_id, message, since_s=task.signalled_s, during=during)

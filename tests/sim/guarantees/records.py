@@ -50,7 +50,12 @@ class Records:
         if alloc is None or alloc.next_allocation:
             return True
         if alloc.client_status == "lost":
-            return alloc.desired_transition.by_user
+            # a deployment may have filled its place without naming it as the predecessor
+            others = self._state.allocs_by_job(alloc.namespace, alloc.job_id)
+            newer = (each for each in others if each.create_index > alloc.create_index and not each.is_canary)
+            return alloc.desired_transition.by_user or any(
+                each.name == alloc.name and not each.terminal for each in newer
+            )
         return alloc.desired_status != "run"
 
     def is_wanted(self, task):

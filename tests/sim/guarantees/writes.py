@@ -58,7 +58,18 @@ class WriteChecker:
     def _check_rows(self, task, volume, directory):
         rows = self._disks.directories[directory]
         previous = self._directories.get(volume)
-        if volume in self._restores and directory != previous and rows in self._disks.snapshots[volume]:
+        # a move also brings a new directory, and the rows in it may equal those of a snapshot
+        is_only_moved = (
+            rows == self.acknowledged[volume]
+            and directory not in self._disks.restored
+            and volume not in self._restored
+        )
+        if (
+            volume in self._restores
+            and directory != previous
+            and not is_only_moved
+            and rows in self._disks.snapshots[volume]
+        ):
             self._observer.timeline.mark("restored", volume)
             self._restored.discard(volume)
             was_forced = self._restores.pop(volume)

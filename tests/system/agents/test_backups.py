@@ -480,3 +480,64 @@ def test_a_job_whose_artifact_is_gone_is_not_moved_and_its_drain_fails(place):
         drain = ("node", "drain", "-enable", "-yes", "-move-volumes", "-deadline", "20s")
         site.type(*drain, status(site, "pg")["NodeID"], fails="could not move")
         server.shutdown()
+
+
+#: the client fails for good if the database is not ready, and depends on it only through a migration.
+ORDERED = """
+  colocate = true
+  group "migration" {
+    once = true
+    depends_on { group = "db" }
+    task "migration" {
+      driver = "raw_exec"
+      config { command = "/bin/true" }
+    }
+  }
+  group "client" {
+    depends_on { group = "migration" }
+    update { min_healthy_time = "0s" }
+    restart { attempts = 0 }
+    reschedule {
+      attempts = 0
+      unlimited = false
+    }
+    task "client" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args = ["-c", "pgrep -fx 'sleep 9875' && exec sleep 9999"]
+      }
+    }
+  }
+"""
+READY = """
+      service {
+        name = "db"
+        check {
+          type = "script"
+          command = "/usr/bin/pgrep"
+          args = ["-fx", "sleep 9875"]
+          interval = "1s"
+          timeout = "1s"
+        }
+      }
+"""
+
+
+@pytest.mark.long
+def test_clients_wait_for_their_database_after_a_move_and_after_a_crash_during_a_pause(place):
+    job = JOB.replace("exec sleep 9999", "sleep 3; exec sleep 9875").replace("config {", READY + "config {")
+    with running(place / "c", "127.0.192", nodes=2) as site:
+        deploy(site)
+        site.type("job", "run", text=job.replace('group "db"', ORDERED + 'group "db"'))
+        site.type("volume", "move", "pg")
+        site.wait("the client", lambda: running_groups(site) == ["client", "db"])
+        (node,) = (
+            each for each in site.cluster.nodes.values() if folder(site, "pg").is_relative_to(each.place)
+        )
+        site.type("volume", "backup", "-detach", "pg")
+        site.wait("the pause", lambda: subprocess.call(["pgrep", "-fx", "sleep 9875"]))
+        node.kill()
+        node.start()
+        site.wait("the database", lambda: not subprocess.call(["pgrep", "-fx", "sleep 9875"]))
+        site.wait("the client", lambda: running_groups(site) == ["client", "db"])

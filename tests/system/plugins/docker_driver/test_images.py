@@ -426,6 +426,7 @@ async def test_a_paused_task_resumes_with_its_image_and_asks_no_registry(drivers
         ({"privileged": True, "image": "${meta.image}"}, "allow_privileged"),
         ({"volumes": ["${meta.path}:/a", "/srv:/b"]}, "allowed_paths"),
         ({"image": "absent:1"}, "has no image"),
+        ({"network_mode": "absent"}, "absent"),
     ],
 )
 async def test_a_preflight_finds_what_would_fail_the_start(drivers, config, why):
