@@ -86,6 +86,14 @@ class Allocations:
             await ordering.await_dependencies(runner, others, since_ns)
         await self._run(runner)
 
+    async def _run_new(self, runner: AllocRunner) -> None:
+        """The servers do not look past a dependency that has completed, such as a migration."""
+        if runner.placed.job.colocate and runner.placed.alloc.previous_allocation:
+            others = ordering.siblings(runner, self.runners.values())
+            starting = [each for each in others if each.core.record.healthy is None]
+            await ordering.await_dependencies(runner, starting, 0)
+        await self._run(runner)
+
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
         runner = AllocRunner(placed, self.deps, record)
         self.runners[runner.alloc_id] = runner
@@ -239,9 +247,7 @@ class Allocations:
             self._reporter.refuse(alloc, error.message)
             return
         runner = self._add(placed, None)
-        # the servers do not look past a dependency that has completed, such as a migration
-        has_moved = job.colocate and alloc.previous_allocation not in ("", *self.runners)
-        self._scope.spawn(self._run_in_order(runner) if has_moved else self._run(runner), runner.alloc_id)
+        self._scope.spawn(self._run_new(runner), runner.alloc_id)
         self._collector.wake()
 
     def _changed(self, runner: AllocRunner, alloc: Allocation, job: Job | None) -> None:
