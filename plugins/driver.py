@@ -148,6 +148,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
     has_run: for a task with an `image`: this version of the job has run before, so the start is no update.
     resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
+        With `docker` and `podman`, that attempt is destroyed only after this start.
     """
 
     id: str
@@ -371,9 +372,6 @@ class Driver(ABC):
 
         `config` is not interpolated. `namespace`: as in `pull_image`. Only built-in drivers can override it.
         """
-
-    async def keep_image(self, handle: TaskHandle) -> None:  # noqa: B027 - optional
-        """A destroyed attempt was only paused, so its image must stay. Only built-in drivers can override it."""
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of the task's image does not pass; "" if it does, or if there is none."""

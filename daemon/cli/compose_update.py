@@ -110,13 +110,18 @@ def pull_first(
                     renewed.add(task.config["image"])
     revision = {IMAGE_REVISION: str(before.job_modify_index)}
 
-    def marked(task: Task) -> Task:
-        return replace(task, meta=task.meta | revision) if task.config["image"] in renewed else task
+    def marked(group: TaskGroup) -> TaskGroup:
+        # as after `docker compose down`, a migration runs again: the data may have been restored meanwhile
+        is_repeated = before.stop and group.once
+        tasks = (
+            replace(task, meta=task.meta | revision)
+            if is_repeated or task.config["image"] in renewed
+            else task
+            for task in group.tasks
+        )
+        return replace(group, tasks=tuple(tasks))
 
-    return replace(
-        job,
-        task_groups=tuple(replace(group, tasks=tuple(map(marked, group.tasks))) for group in job.task_groups),
-    )
+    return replace(job, task_groups=tuple(map(marked, job.task_groups)))
 
 
 def _image(job: Job, like: Task) -> str:

@@ -175,16 +175,15 @@ class Assessor:
         return self._by_tasks(self._state.alloc(alloc.id) or alloc, passing_since_ns)
 
     def satisfies_dependants(self, alloc: Allocation, *, needs_verdict: bool) -> bool:
-        """Whether the instance is healthy for `depends_on`, which accepts warnings once a deployment is over."""
+        """Whether the instance is healthy for `depends_on`, which accepts warnings once its start is over."""
         services = self._state.services.offered(alloc.id)
         if not all(service.is_usable for service in services):
             return False
         if self._group.has_checks and not services:
             return False
-        # the group's aliases are listed before the services of its tasks
-        main = (task for task in self._spec(alloc).tasks if task.lifecycle is None)
-        checked = {task.name for task in main if any(service.checks for service in task.services)}
-        if checked - {service.task for service in services}:
+        # a script check that exits with 1 only warns, as most do while their program starts
+        has_warning = any(service.status is Health.WARNING for service in services)
+        if has_warning and self.of(alloc) is Availability.STARTING:
             return False
         if alloc.is_unhealthy:
             return self.of(alloc) is Availability.AVAILABLE

@@ -71,8 +71,6 @@ _ORPHAN_POLL_S: Final = 0.2
 WRITER_THREADS: Final = 4
 #: how long an image waits for its update, which other pulls and dependencies may delay.
 _PULLED_AHEAD_S: Final = 3600.0
-#: how long the image of a paused task stays.
-_PAUSED_S: Final = 86400.0
 
 
 class DockerDriver(Driver):
@@ -488,18 +486,19 @@ class DockerDriver(Driver):
             await asyncio.to_thread(preflight.check_host_paths, known)
         if network := preflight.named_network(config):
             await self.engine.call(lambda client: client.inspect_network(network))
-        if preflight.knows_image(config):
-            force = known.force_pull or known.pull_policy == "always"
+        if not preflight.knows_image(config):
+            return
+        force = known.force_pull or known.pull_policy == "always"
+        try:
             image_id = await self.launcher.pull(
                 task.id, known, namespace, force=force, may_fall_back=not known.force_pull
             )
+        except DriverError as error:
+            # without its secret credentials, only a registry that does not respond is an obstacle
+            if error.recoverable or config.get("auth") == task.config.get("auth"):
+                raise
+        else:
             self.images.release(image_id, task.id, _PULLED_AHEAD_S)
-
-    async def keep_image(self, handle: TaskHandle) -> None:
-        """A pause may outlast `gc.image_delay`."""
-        image_id = handle.state["image_id"]
-        self.images.hold(image_id, handle.task_id)
-        self.images.release(image_id, handle.task_id, _PAUSED_S)
 
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""

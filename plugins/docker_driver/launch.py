@@ -25,7 +25,7 @@ from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import exposed_port, start_error
 from plugins.docker_driver.images import Images
-from plugins.docker_driver.mounts import keep_anonymous
+from plugins.docker_driver.mounts import keep_anonymous, mount_targets
 from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
@@ -223,6 +223,8 @@ class Launcher:
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
             if task.anonymous_volumes_dir:
                 await self._keep_anonymous(name, task, body)
+            elif task.resumes is not None:
+                await self._inherit_volumes(task.resumes.state["container_id"], body["HostConfig"])
             container_id = await self._make(name, task, config, body)
         except BaseException:
             await self._let_go(name)
@@ -231,6 +233,18 @@ class Launcher:
             self._making.discard(name)
         await self.parent.started(container_id, body["HostConfig"])
         return container_id
+
+    async def _inherit_volumes(self, paused_id: str, host: dict[str, Any]) -> None:
+        """Keep what the paused container has in its image's VOLUMEs. The new container's own mounts take precedence."""
+        try:
+            paused = await self.engine.inspect(paused_id)
+        except EngineError as error:
+            if error.status != 404:
+                raise
+            return
+        own = mount_targets(host["Mounts"], host.get("Binds") or [])
+        if any(each["Type"] == "volume" and each["Destination"] not in own for each in paused["Mounts"]):
+            host["VolumesFrom"] = [paused_id]
 
     async def _keep_anonymous(self, name: str, task: TaskConfig, body: dict[str, Any]) -> None:
         image = await self.engine.call(lambda client: client.inspect_image(body["Image"]))

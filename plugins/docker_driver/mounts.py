@@ -94,7 +94,7 @@ def task_mounts(
     _refuse_doubles(mounts, binds)
     if shows_names and task.network is not None:
         names = {"/etc/hosts": task.network.hosts_file, "/etc/resolv.conf": task.network.resolver_file}
-        taken = _targets(mounts, binds)
+        taken = mount_targets(mounts, binds)
         mounts += [_bind(source, target) for target, source in names.items() if target not in taken]
     return mounts, binds
 
@@ -132,7 +132,7 @@ def keep_anonymous(task: TaskConfig, host: dict[str, Any], declared: Iterable[st
     Blocking. Raises: OSError, DriverError.
     """
     mounts: list[dict[str, Any]] = host["Mounts"]
-    taken = {*_targets(mounts, host.get("Binds") or []), *(host.get("Tmpfs") or ())}
+    taken = {*mount_targets(mounts, host.get("Binds") or []), *(host.get("Tmpfs") or ())}
     targets = {os.path.normpath("/" + each.lstrip("/")) for each in declared}
     mounts += [{"Type": "volume", "Source": "", "Target": each} for each in sorted(targets - taken)]
     above, name = os.path.split(task.anonymous_volumes_dir)
@@ -247,7 +247,7 @@ def _volume(
     return f"{source}:{target}:{options}" if options else f"{source}:{target}"
 
 
-def _targets(mounts: list[dict[str, Any]], binds: list[str]) -> list[str]:
+def mount_targets(mounts: list[dict[str, Any]], binds: list[str]) -> list[str]:
     """All paths in the container where something is mounted."""
     targets = [str(mount["Target"]) for mount in mounts] + [bind.split(":")[1] for bind in binds]
     return list(map(os.path.normpath, targets))
@@ -256,7 +256,7 @@ def _targets(mounts: list[dict[str, Any]], binds: list[str]) -> list[str]:
 def _refuse_doubles(mounts: list[dict[str, Any]], binds: list[str]) -> None:
     """Refuse two mounts with the same target, because the engine's own error does not name it."""
     seen: set[str] = set()
-    for plain in _targets(mounts, binds):
+    for plain in mount_targets(mounts, binds):
         if plain in seen:
             raise DriverError(f"two mounts have the same path in the container: {plain}")
         seen.add(plain)

@@ -38,7 +38,7 @@ def task_of(config: dict[str, Any]) -> TaskConfig:
 
 
 def knows_image(config: dict[str, Any]) -> bool:
-    keys = ("image", "auth", "pull_policy")
+    keys = ("image", "pull_policy")
     return "load" not in config and _is_literal([config.get(key) for key in keys])
 
 

@@ -86,10 +86,6 @@ class RemoteDriver:
         """Check that a task could start here."""
         await self._host.call(self._driver.preflight(config, namespace), timeout_s=START_S)
 
-    async def keep_image(self, handle: TaskHandle) -> None:
-        """Keep the image of a paused task."""
-        await self._host.call(self._driver.keep_image(handle))
-
     async def image_health(self, task_id: str) -> str:
         """Why the health check of a task's image does not pass."""
         return await self._host.call(self._driver.image_health(task_id))

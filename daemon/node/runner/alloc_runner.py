@@ -347,7 +347,8 @@ class AllocRunner:
             case Prepare():
                 await self._prepare(again=effect.again)
             case TearDown():
-                for runner in self._task_runners.values():
+                for name, runner in self._task_runners.items():
+                    await runner.release(self.core.tasks[name].record.paused)
                     await runner.hooks.stop()
                 await self._setup.tear_down(self.placed)
                 self.post(i.TornDown())

@@ -139,13 +139,25 @@ class TaskRunner:
                 case StopTask():
                     await self._stop(effect)
                 case Destroy():
-                    await self._destroy(effect.attempt)
-                    if effect.paused is not None:
-                        with suppress(DriverError, EncampError, TimeoutError):
-                            await self.driver().keep_image(effect.paused)
+                    if self._stays(effect.paused) == self.id_of(effect.attempt):
+                        self._end_wait()
+                    else:
+                        await self._destroy(effect.attempt)
                     self._post(i.Destroyed(attempt=effect.attempt))
                 case _:
                     raise TypeError(f"unknown effect {type(effect).__name__}")
+
+    def _stays(self, paused: TaskHandle | None) -> str:
+        """The id of a paused attempt whose stopped container keeps its image and its anonymous volumes, or ""."""
+        return paused.task_id if paused is not None and paused.driver in ("docker", "podman") else ""
+
+    async def release(self, paused: TaskHandle | None) -> None:
+        """Destroy such an attempt, when the next one runs or the allocation ends."""
+        if id_ := self._stays(paused):
+            try:
+                await self.driver().destroy(id_)
+            except (DriverError, EncampError, TimeoutError) as error:
+                log.warning("the stopped container of task %s stays until the agent restarts: %s", id_, error)
 
     # launch
 
@@ -176,6 +188,8 @@ class TaskRunner:
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
             self._running(attempt, recovered=False)
+            if self._stays(effect.resumes):
+                self._scope.spawn(self.release(effect.resumes), f"{self._name}/release")
         self._post(answer)
 
     async def _is_cut_off(self) -> bool:

@@ -409,8 +409,7 @@ async def test_a_restart_does_not_wait_long_for_a_registry_that_hangs(
 async def test_a_paused_task_resumes_with_its_image_and_asks_no_registry(drivers, make_task):
     driver = drivers.make()
     paused = await driver.start(make_task("true"))
-    await driver.destroy(paused.task_id)
-    await driver.keep_image(paused)
+    await asyncio.wait_for(driver.wait(paused.task_id), END_S)
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         config = {"image": f"127.0.0.1:{refusing.getsockname()[1]}/app", "force_pull": True}
@@ -440,3 +439,24 @@ async def test_a_preflight_finds_what_would_fail_the_start(drivers, config, why)
     await driver.preflight(good, "")
     with pytest.raises(DriverError, match=why):
         await driver.preflight(good | config, "")
+
+
+async def test_a_paused_task_resumes_with_its_anonymous_volumes_and_leaves_none(drivers, make_task, client):
+    driver = drivers.make()
+    plain = await driver.start(make_task("true"))
+    await asyncio.wait_for(driver.wait(plain.task_id), END_S)
+    image = client.commit(plain.state["container_id"], changes="VOLUME /v")["Id"]
+    paused = await driver.start(make_task("touch /v/upload", config={"image": image}))
+    await asyncio.wait_for(driver.wait(paused.task_id), END_S)
+    (name,) = (
+        each["Name"]
+        for each in client.inspect_container(paused.state["container_id"])["Mounts"]
+        if "Name" in each
+    )
+    task = replace(make_task("test -e /v/upload", config={"image": image}), resumes=paused)
+    await driver.start(task)
+    await driver.destroy(paused.task_id)
+    assert (await asyncio.wait_for(driver.wait(task.id), END_S)).successful
+    await driver.destroy(task.id)
+    client.remove_image(image)
+    assert name not in str(client.volumes())
