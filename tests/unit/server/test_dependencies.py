@@ -15,8 +15,10 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, JobStatus, JobTyp
 from daemon.model.errors import InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
+from daemon.model.service import Check, Health, Service
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
+from tests.support.servicekit import instance, offer
 
 #: virtual seconds in which the leader does all that follows from one change.
 REST_S = 5
@@ -264,3 +266,26 @@ async def test_a_group_that_may_complete_runs_again_only_when_the_job_is_submitt
     assert (await site.call(api.JOB_PLAN, api.JobPlanRequest(job=spec))).annotations["seed"].place == 1
     await site.submit(spec)
     assert site.of("s", "seed")
+
+
+async def test_a_replacement_waits_while_the_check_of_a_starting_database_only_warns(site):
+    check = Check(name="ready", type="script", command="true", interval_ns=SECOND, timeout_ns=SECOND)
+    (task,) = group("db").tasks
+    task = replace(task, services=(Service(name="db", checks=(check,)),))
+
+    async def check_says(status):
+        (db,) = site.of("s", "db")
+        await offer(site, site.machine, db, instance(db, "db", task=task.name, status=status))
+        await site.rest()
+
+    await site.submit(job("s", replace(group("db"), tasks=(task,)), group("web", "db")))
+    await check_says(Health.PASSING)
+    for name in ("db", "web"):
+        await site.say("s", name, healthy=True)
+    for name in ("db", "web"):
+        await site.say("s", name, ClientStatus.FAILED)
+    await asyncio.sleep(60)
+    await check_says(Health.WARNING)
+    assert not site.of("s", "web")
+    await check_says(Health.PASSING)
+    assert site.of("s", "web")
