@@ -282,10 +282,11 @@ async def test_a_replacement_waits_while_the_check_of_a_starting_database_only_w
     await check_says(Health.PASSING)
     for name in ("db", "web"):
         await site.say("s", name, healthy=True)
+        await check_says(Health.PASSING)
     for name in ("db", "web"):
         await site.say("s", name, ClientStatus.FAILED)
     await asyncio.sleep(60)
     await check_says(Health.WARNING)
     assert not site.of("s", "web")
     await check_says(Health.PASSING)
-    assert site.of("s", "web")
+    assert site.of("s", "web"), await site.lines("s")
