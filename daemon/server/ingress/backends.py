@@ -211,7 +211,8 @@ def _serve_meanwhile(
         # only the old route can strip its own prefix
         del backends[route.id]
         return
-    if old is None or not old.is_served:
+    has_last_resort = backend.or_fallbacks().is_served or backend.suspects
+    if old is None or not (old.is_served or (old.suspects and not has_last_resort)):
         return
     guard = old.claim.route
     if covering is None:
