@@ -16,6 +16,16 @@ def client_context(*, verify: bool = True, ca_file: str = "", ca_pem: str = "") 
     return context
 
 
+def load_key_pair(context: ssl.SSLContext, chain: str, key: str) -> None:
+    """Both are PEM. `ssl` reads only files, and the key must not reach a disk."""
+    from plugins.syscalls import memfd_create  # loads ctypes
+
+    with open(memfd_create("certificate"), "w") as file:
+        file.write(chain + key)
+        file.flush()
+        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+
+
 def configure_libraries() -> None:
     """Make `requests`, and libraries that create a default context, accept what `client_context` accepts. This
     changes the whole process, so it is for helper processes whose libraries take no context."""

@@ -88,6 +88,7 @@ class Ingress:
                 unforwarded=unforwarded,
                 abandoned=self._log.take_abandoned(),
                 succeeded=self._log.take_succeeded(),
+                missing_pages=self._log.take_missing_pages(),
                 asked_pools=self._upstreams.asked_since(self._taken_s),
                 seconds=seconds,
                 crash=self._crash,

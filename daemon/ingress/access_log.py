@@ -20,7 +20,8 @@ class _Line(msgspec.Struct, gc=False):
     msg: str = ""
     error: str = ""
     #: the id of the route. For a forwarded request also, after spaces: the ms until the instance's headers, if it has
-    #: sent any, with a slash and their Content-Length; and Caddy's error.
+    #: sent any, with a slash and their Content-Length, and a slash and a 1 for a GET of the route's own path; and
+    #: Caddy's error.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -43,6 +44,9 @@ class AccessLog:
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
         self._succeeded: set[str] = set()
+        #: the routes whose own path has a page, and those where it has disappeared.
+        self._pages: set[str] = set()
+        self._missing_pages: set[str] = set()
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
@@ -63,7 +67,10 @@ class AccessLog:
     def _count(self, line: _Line, now_s: float) -> None:
         id_, is_forwarded, rest = line.user_id.partition(" ")
         headers, _, error = rest.partition(" ")
-        headers_ms, _, length = headers.partition("/")
+        headers_ms, _, details = headers.partition("/")
+        length, _, is_own_path = details.partition("/")
+        if is_own_path and headers_ms:
+            self._note_page(id_, line.status)
         counts, duration_us = self._counts[id_], line.duration // 1000
         counts[0] += 1
         counts[1] += line.status >= 500
@@ -91,6 +98,13 @@ class AccessLog:
         counts[2] += 1
         counts[3] += duration_us
         counts[4] = max(counts[4], duration_us)
+
+    def _note_page(self, id_: str, status: int) -> None:
+        if 200 <= status < 400:
+            self._pages.add(id_)
+        elif status == 404 and id_ in self._pages:
+            self._pages.remove(id_)
+            self._missing_pages.add(id_)
 
     def _count_interruption(self, id_: str, now_s: float, *, has_length: bool) -> None:
         cause = self._broken_off
@@ -125,6 +139,12 @@ class AccessLog:
         """The routes whose instances have given a status below 400 since the last call."""
         found = tuple(self._succeeded)
         self._succeeded.clear()
+        return found
+
+    def take_missing_pages(self) -> tuple[str, ...]:
+        """The routes whose own path has begun to get a 404 since the last call."""
+        found = tuple(self._missing_pages)
+        self._missing_pages.clear()
         return found
 
     def errors(self, now_s: float) -> dict[str, str]:

@@ -17,7 +17,7 @@ from daemon.config.settings import IngressNodeSettings
 from daemon.ingress import paths
 from daemon.model.addresses import host_port
 from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig, KeyPair, Transport
-from daemon.model.route import NO_TLS
+from daemon.model.route import NO_TLS, Route
 
 Json = dict[str, Any]
 #: files in Caddy's working directory.
@@ -71,13 +71,13 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
     for each, match, handlers in _rules(config, site):
         route = each.route
         if route.tls == NO_TLS:
-            plain += _logged(route.id, *handlers)
+            plain += _logged(route, *handlers)
         else:
             plain += _logged(
-                route.id, _when(match, _redirect("https", each.redirect_to or route.host, settings))
+                route, _when(match, _redirect("https", each.redirect_to or route.host, settings))
             )
         if route.host in config.certificates:
-            secure += _logged(route.id, *handlers)
+            secure += _logged(route, *handlers)
 
     def server(port: int, routes: list[Json]) -> Json:
         return {
@@ -130,15 +130,19 @@ def _when(match: Json, *handlers: Json) -> Json:
     return {"match": [match], "handle": handlers, "terminal": True}
 
 
-def _logged(id_: str, *routes: Json) -> Iterator[Json]:
+def _logged(route: Route, *rules: Json) -> Iterator[Json]:
     """Put what access_log.py needs into `user_id`: Caddy 2.6 can set no other field of its access log."""
-    for each in routes:
-        text = id_
-        if each["handle"][-1]["handler"] == "reverse_proxy":
-            text += " {http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
-            text += " {http.error.message}"
-        label = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [text]}
-        yield each | {"handle": (label, *each["handle"])}
+    for rule in rules:
+        label: Json = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [route.id]}
+        if rule["handle"][-1]["handler"] == "reverse_proxy":
+            headers = "{http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
+            error = "{http.error.message}"
+            label |= {
+                "source": "{http.request.method} {http.request.orig_uri}",
+                "mappings": [{"input": f"GET {route.path}", "outputs": [f"{route.id} {headers}/1 {error}"]}],
+                "defaults": [f"{route.id} {headers} {error}"],
+            }
+        yield rule | {"handle": (label, *rule["handle"])}
 
 
 def _respond(status: int, body: str, headers: Json | None = None) -> Json:

@@ -19,7 +19,7 @@ _ERRORS_MIN, _SHARE_MIN, _BURST_S = 3, 0.2, 10.0
 #: a lower share suffices if all other requests get a 4xx status, as those of scanners do.
 _SHARE_WITHOUT_SUCCESS = 0.05
 #: a route that used to respond quickly hangs if requests have arrived so often, over so long, and none has ended.
-_ARRIVALS_MIN, _HANG_S, _QUICK_US = 6, 25.0, 5_000_000
+_ARRIVALS_MIN, _HANG_S, QUICK_US = 6, 25.0, 5_000_000
 #: so many suffice if it has never had a long request: a pool of waiting clients sends no further ones.
 _POOL_MIN = 3
 
@@ -76,7 +76,7 @@ class ErrorWindow:
         if ended is not None:
             total, errors, timed, _, longest_us = ended
             self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
-            self._was_quick |= timed > 0 and not errors and longest_us < _QUICK_US
+            self._was_quick |= timed > 0 and not errors and longest_us < QUICK_US
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
         if ended is None and has_arrivals:
@@ -125,6 +125,7 @@ class ErrorWindow:
             errors=errors,
             is_failing=is_high and any(map(failed, latest)),
             has_success=any(each.has_success for each in latest),
+            is_stale=bool(samples) and now_s - samples[-1].time_s > _HANG_S,
         )
 
     def may_hang(self, now_s: float) -> bool:

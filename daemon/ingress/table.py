@@ -33,6 +33,8 @@ class Report(Wire, frozen=True, kw_only=True):
     abandoned: dict[str, int] = {}
     #: the routes that have had a successful request.
     succeeded: tuple[str, ...] = ()
+    #: the routes whose own path has begun to get a 404.
+    missing_pages: tuple[str, ...] = ()
     #: the pools for which requests have arrived in that time.
     asked_pools: tuple[str, ...] = ()
     seconds: float = 0.0

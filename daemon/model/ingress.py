@@ -149,6 +149,10 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     hangs: bool = False
     #: one of the latest requests has had a status below 400. The 404 of a scanner proves nothing.
     has_success: bool = False
+    #: how the node's own probes fail, if the counts are theirs.
+    cause: str = ""
+    #: the node has had no request for a while.
+    is_stale: bool = False
 
 
 class RouteFailure(Wire, frozen=True, kw_only=True):

@@ -26,6 +26,7 @@ from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
+from daemon.node.route_probes import RouteProbes
 from daemon.node.stalls import stalls_of
 from daemon.node.usage.core import Key
 from plugins.helpers.kinds import INGRESS
@@ -40,7 +41,7 @@ _MEASURE_S = 0.3
 
 
 class NodeIngress:
-    """Owned by the node agent, which runs `watch` and `keep_process`."""
+    """Owned by the node agent, which runs `watch`, `keep_process` and `probes.run`."""
 
     def __init__(
         self,
@@ -65,6 +66,7 @@ class NodeIngress:
         #: by route, with the instances that have had those requests.
         self._windows: dict[str, tuple[ErrorWindow, set[Upstream]]] = {}
         self._suspected: set[str] = set()
+        self.probes = RouteProbes(lambda: self._table)
 
     @property
     def _pause_s(self) -> float:
@@ -172,6 +174,7 @@ class NodeIngress:
             failing=tuple(filter(failing.get, report.errors)),
         )
         self._add_to_windows(report)
+        self.probes.observe(report)
 
     def _add_to_windows(self, report: Report) -> None:
         """A route without usable instances is known to fail, and new instances begin with a clean record."""
@@ -212,7 +215,9 @@ class NodeIngress:
                 window.note_stalls(now_s, None)
             elif monotonic() < now_s + _MEASURE_S:
                 window.note_stalls(now_s, await stalls_of(table.pools.get(frontend.pool, ())))
-        rates = {id_: window.rate(now_s) for id_, (window, _) in self._windows.items()}
+        rates = {
+            id_: self.probes.corrected(id_, window.rate(now_s)) for id_, (window, _) in self._windows.items()
+        }
         return {id_: rate for id_, rate in rates.items() if rate.requests}
 
     async def close(self, *, stop_serving: bool) -> None:

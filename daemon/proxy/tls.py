@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import ssl
 from collections.abc import Callable, Sequence
@@ -11,8 +10,7 @@ from typing import Any, TypeVar
 from daemon.model.intention import identity_in, parts
 from daemon.proxy import sockets
 from daemon.proxy.table import Table
-from plugins.syscalls import memfd_create
-from plugins.tls import client_context
+from plugins.tls import client_context, load_key_pair
 
 T = TypeVar("T")
 
@@ -58,10 +56,7 @@ class Contexts:
             context.set_alpn_protocols(["h2", "http/1.1"])
             context.sni_callback = self._choose
             context.load_verify_locations(cadata=roots)
-        with os.fdopen(memfd_create("certificate"), "w") as file:
-            file.write(certificates[identity].chain + certificates[identity].key)
-            file.flush()
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+        load_key_pair(context, certificates[identity].chain, certificates[identity].key)
         return context
 
     async def accept(self, sock: ssl.SSLSocket, identities: Sequence[str]) -> tuple[str, str]:

@@ -24,6 +24,9 @@ _CAUSE_S = 30
 def error_share(route_id: str, reports: Sequence[IngressReport]) -> float:
     """The share of errors among the route's recent requests on all ingress nodes."""
     rates = _rates(route_id, reports)
+    if any(rate.cause for rate in rates):
+        # other nodes may have had no request since the route has failed
+        rates = [rate for rate in rates if not rate.is_stale]
     return sum(rate.errors for rate in rates) / max(1, sum(rate.requests for rate in rates))
 
 
@@ -70,7 +73,7 @@ def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
         age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
         if age_s.isdecimal() and float(age_s) < _CAUSE_S and "no upstreams" not in error:
             return error[:200]
-    return "they get a 5xx status"
+    return next((rate.cause for rate in _rates(route_id, reports) if rate.cause), "they get a 5xx status")
 
 
 def _rates(route_id: str, reports: Sequence[IngressReport]) -> list[ErrorRate]:
