@@ -367,11 +367,18 @@ class Driver(ABC):
         """
         raise DriverError(f"the driver {self.name!r} has no images")
 
-    async def preflight(self, config: dict[str, Any], namespace: str) -> None:  # noqa: B027 - optional
+    async def preflight(  # noqa: B027 - optional
+        self, config: dict[str, Any], namespace: str, digests: Sequence[str] = ()
+    ) -> None:
         """Before a task's volume moves here: get its image, and raise DriverError if it could not start.
 
-        `config` is not interpolated. `namespace`: as in `pull_image`. Only built-in drivers can override it.
+        `config` is not interpolated. `namespace`: as in `pull_image`. `digests`: from `image_digests` on its
+        present node. Only built-in drivers can override it.
         """
+
+    async def image_digests(self, task_id: str) -> tuple[str, ...]:
+        """What identifies the task's image in registries. Only built-in drivers can override it."""
+        return ()
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of the task's image does not pass; "" if it does, or if there is none."""

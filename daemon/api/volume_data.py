@@ -183,6 +183,8 @@ class FileQuery(Wire, frozen=True, kw_only=True):
     ranges: Annotated[tuple[FileRange, ...], Meta(max_length=RANGES_MAX)] = ()
     #: flush and measure the volume first.
     surveys: bool = False
+    #: instead, say which images run on the node with the volume.
+    lists_images: bool = False
 
 
 class RangeData(Wire, frozen=True, kw_only=True):
@@ -203,6 +205,8 @@ class FilePage(Answer, frozen=True, kw_only=True):
     settled_ns: int = 0
     total_bytes: Size = 0
     disk_bytes: Size = 0
+    #: by the names in the jobs: the digests of the running images.
+    images: dict[str, tuple[str, ...]] = {}
 
 
 class FetchFilesRequest(Query, frozen=True, kw_only=True):

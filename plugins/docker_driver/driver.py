@@ -45,7 +45,7 @@ from plugins.docker_driver.pins import Pins
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
 from plugins.docker_driver.tracked import HandleState, Tracked, encode_state
-from plugins.docker_driver.units import duration_s
+from plugins.docker_driver.units import duration_s, split_image
 from plugins.driver import (
     Capabilities,
     ConfigError,
@@ -474,7 +474,7 @@ class DockerDriver(Driver):
             task_id
         ].state.image_id != image_id
 
-    async def preflight(self, config: dict[str, Any], namespace: str) -> None:
+    async def preflight(self, config: dict[str, Any], namespace: str, digests: Sequence[str] = ()) -> None:
         """What depends on the allocation is left to the start."""
         task = preflight.task_of(config)
         try:
@@ -489,6 +489,8 @@ class DockerDriver(Driver):
         if not preflight.knows_image(config):
             return
         force = known.force_pull or known.pull_policy == "always"
+        if digests and not force:
+            await self._pull_by_digest(task.id, known, namespace, digests)
         try:
             image_id = await self.launcher.pull(
                 task.id, known, namespace, force=force, may_fall_back=not known.force_pull
@@ -499,6 +501,27 @@ class DockerDriver(Driver):
                 raise
         else:
             self.images.release(image_id, task.id, _PULLED_AHEAD_S)
+            if not force:
+                preflight.check_same_image(known.image, digests, await self.images.digests(image_id))
+
+    async def _pull_by_digest(
+        self, task_id: str, config: DockerConfig, namespace: str, digests: Sequence[str]
+    ) -> None:
+        """The registry may have moved the tag since. One that this node has is left alone, as others may use it."""
+        repository, tag = split_image(config.image)
+        if "@" in config.image or await self.images.local_id(config.image):
+            return
+        for digest in digests:
+            exact = msgspec.structs.replace(config, image=f"{repository}@{digest}")
+            # the registry may have deleted it
+            with suppress(DriverError):
+                image_id = await self.launcher.pull(task_id, exact, namespace, force=False)
+                self.images.release(image_id, task_id, _PULLED_AHEAD_S)
+                await self.images.tag(image_id, repository, tag)
+                return
+
+    async def image_digests(self, task_id: str) -> tuple[str, ...]:
+        return await self.images.digests(self._tracked(task_id).state.image_id)
 
     async def image_health(self, task_id: str) -> str:
         """The result of the HEALTHCHECK that the engine runs."""

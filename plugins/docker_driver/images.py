@@ -72,6 +72,16 @@ class Images:
             raise
         return str(found.get("Id", ""))
 
+    async def digests(self, image_id: str) -> tuple[str, ...]:
+        """Unlike the id, those of a multi-platform image are the same on all processors."""
+        found = await self.engine.call(lambda client: client.inspect_image(image_id))
+        return tuple(sorted({name.partition("@")[2] for name in found.get("RepoDigests") or ()}))
+
+    async def tag(self, image_id: str, repository: str, tag: str) -> None:
+        """Give a pulled image a name, which is removed with it."""
+        await self.engine.call(lambda client: client.tag(image_id, repository, tag))
+        self._remember(image_id, f"{repository}:{tag}")
+
     async def ensure(
         self,
         name: str,

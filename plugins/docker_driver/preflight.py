@@ -1,6 +1,7 @@
 """Judges the config block of a task that has no allocation on this node yet, and so cannot be interpolated."""
 
 import os
+from collections.abc import Sequence
 from typing import Any
 
 from plugins.docker_driver.config import DockerConfig
@@ -65,3 +66,12 @@ def named_network(config: dict[str, Any]) -> str:
         mode in ("bridge", "default", "host", "none", "private", "slirp4netns", "pasta") or ":" in mode
     )
     return mode if _is_literal(mode) and not is_built_in else ""
+
+
+def check_same_image(name: str, running: Sequence[str], here: Sequence[str]) -> None:
+    """By their digests. Another version of a database may convert its files, or refuse them. Raises: DriverError."""
+    if running and here and set(running).isdisjoint(here):
+        raise DriverError(
+            f"it would get another image for {name} than the one that it runs. Keep that one by writing "
+            f"{name}@{running[0]} in the job, or update the image before the move"
+        )

@@ -82,9 +82,12 @@ class RemoteDriver:
             self._driver.pull_image(task_id, image, policy, namespace), timeout_s=START_S
         )
 
-    async def preflight(self, config: dict[str, Any], namespace: str) -> None:
+    async def preflight(self, config: dict[str, Any], namespace: str, digests: Sequence[str]) -> None:
         """Check that a task could start here."""
-        await self._host.call(self._driver.preflight(config, namespace), timeout_s=START_S)
+        await self._host.call(self._driver.preflight(config, namespace, digests), timeout_s=START_S)
+
+    async def image_digests(self, task_id: str) -> tuple[str, ...]:
+        return await self._host.call(self._driver.image_digests(task_id), timeout_s=_SHORT_S)
 
     async def image_health(self, task_id: str) -> str:
         """Why the health check of a task's image does not pass."""

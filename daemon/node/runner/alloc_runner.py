@@ -43,7 +43,7 @@ from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
-from daemon.node.runner.specs import AllocSpec, Role, alloc_spec
+from daemon.node.runner.specs import AllocSpec, Role, alloc_spec, writes_volumes
 from daemon.node.runner.status import client_update, news
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
@@ -180,8 +180,7 @@ class AllocRunner:
         return [
             task.name
             for task in group.tasks
-            if group.keep_anonymous_volumes or not all(each.read_only for each in task.volume_mounts)
-            if self.core.tasks[task.name].was_killed_for_pause
+            if writes_volumes(group, task) and self.core.tasks[task.name].was_killed_for_pause
         ]
 
     def can_pause(self, *, is_move: bool) -> bool:
@@ -440,6 +439,15 @@ class AllocRunner:
             id_, image, policy, job.namespace if job.restricted else ""
         )
         return differs if name == task else is_replaced
+
+    async def images(self) -> dict[str, tuple[str, ...]]:
+        """The digests of its running containers' images, by their names in the job. Raises: DriverError."""
+        found = {}
+        for task in self.placed.group.tasks:
+            if "image" in task.config and self.core.tasks[task.name].is_running:
+                driver, id_ = self._driver_of(task.name)
+                found[str(task.config["image"])] = await driver.image_digests(id_)
+        return found
 
     async def check_replaceable(self) -> None:
         """Raises Conflict if its tasks run only thanks to the files and secrets that they have already."""

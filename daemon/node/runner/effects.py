@@ -63,6 +63,8 @@ class StopTask(TaskEffect, frozen=True, kw_only=True):
 
     signal: str
     timeout_ns: int
+    #: the longer timeout for a task that keeps working; 0: there is none.
+    busy_timeout_ns: int = 0
 
 
 class Destroy(TaskEffect, frozen=True, kw_only=True):

@@ -32,6 +32,8 @@ class Role(StrEnum):
 
 
 SIDECARS = frozenset({Role.PRESTART_SIDECAR, Role.POSTSTART_SIDECAR})
+#: below the default `healthy_deadline`, after which a pause is reported as an outage.
+PAUSE_TIMEOUT_NS = 240 * NS_PER_S
 
 
 class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,6 +56,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     kill_timeout_ns: int = 5_000_000_000
     #: the job asks for a longer kill timeout than the node allows.
     is_kill_timeout_capped: bool = False
+    #: how long a pause waits for it while it keeps working; 0: it has no data to save.
+    pause_timeout_ns: int = 0
     shutdown_delay_ns: int = 0
     #: how long its `pre_stop` command may run; 0: it has none.
     pre_stop_ns: int = 0
@@ -136,9 +140,23 @@ def _has_routes(owner: TaskGroup | Task) -> bool:
     return any(service.routes for service in owner.services)
 
 
+def writes_volumes(group: TaskGroup, task: Task) -> bool:
+    return group.keep_anonymous_volumes or not all(mount.read_only for mount in task.volume_mounts)
+
+
+def _pause_timeout_ns(group: TaskGroup, task: Task, max_kill_timeout_ns: int | None) -> int:
+    # the servers rely on the kill timeout of a group that fences itself
+    if not writes_volumes(group, task) or group.self_stop_limit_ns is not None:
+        return 0
+    if max_kill_timeout_ns is None:
+        return PAUSE_TIMEOUT_NS
+    return min(PAUSE_TIMEOUT_NS, max_kill_timeout_ns)
+
+
 def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: int | None) -> TaskSpec:
     """The spec of one task. The node's limit applies to its kill timeout."""
     role = role_of(task)
+    pause_timeout_ns = _pause_timeout_ns(group, task, max_kill_timeout_ns)
     if max_kill_timeout_ns is None:
         is_full = task.full_kill_timeout and not job.restricted
         max_kill_timeout_ns = (
@@ -157,6 +175,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,
+        pause_timeout_ns=pause_timeout_ns,
         shutdown_delay_ns=0 if leaves_with_group else task.shutdown_delay_ns,
         leaves_with_group=leaves_with_group,
         serves_routes=leaves_with_group or (role == Role.MAIN and _has_routes(group)),

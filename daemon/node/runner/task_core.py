@@ -76,7 +76,7 @@ class TaskCore:
 
     @property
     def was_killed_for_pause(self) -> bool:
-        """Whether it is paused, and did not end within its `kill_timeout`."""
+        """Whether it is paused, and did not end in time."""
         ends = [event for event in self.record.state.events if event.type == EventType.TERMINATED]
         if self.record.paused is None or not ends or self.spec.kill_signal == SIGKILL.name:
             return False
@@ -179,11 +179,13 @@ class TaskCore:
         return Destroy(task=self.spec.name, attempt=self.record.attempt, paused=self.record.paused)
 
     def _stop_effect(self) -> StopTask:
+        is_pause = self.record.paused is not None and not self.record.killed
         return StopTask(
             task=self.spec.name,
             attempt=self.record.attempt,
             signal=self.spec.kill_signal,
             timeout_ns=self.spec.kill_timeout_ns,
+            busy_timeout_ns=self.spec.pause_timeout_ns if is_pause else 0,
         )
 
     def _start(self, now_ns: int) -> list[Effect]:

@@ -30,6 +30,7 @@ from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, RunPreSt
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext
 from daemon.node.runner.hooks.chain import HookChain
 from daemon.node.runner.output import flush_output
+from daemon.node.runner.patient_stop import stop_patiently
 from daemon.node.runner.specs import role_of, runs_for_ever
 from daemon.node.runner.taskconfig import build, task_id
 from daemon.node.serve.logs import Place
@@ -401,17 +402,22 @@ class TaskRunner:
         self._post(i.PreStopEnded(attempt=attempt, problem=self.context.redact(problem)))
 
     async def _stop(self, effect: StopTask) -> None:
+        id_ = self.id_of(effect.attempt)
         timeout_s = effect.timeout_ns / 1e9
+        busy_timeout_s = effect.busy_timeout_ns / 1e9
         tries = 0
         while self._waiter is not None and not self._waiter.done():
             try:
-                await self.driver().stop(self.id_of(effect.attempt), effect.signal, timeout_s)
+                if 0 < timeout_s < busy_timeout_s:
+                    await stop_patiently(self.driver(), id_, effect.signal, timeout_s, busy_timeout_s)
+                else:
+                    await self.driver().stop(id_, effect.signal, timeout_s)
                 return
             except Exception as error:
                 tries += 1
                 if tries == 1:
                     self._note(f"The driver could not stop the task and will retry: {error}")
-                await self._back_off(f"stopping {self.id_of(effect.attempt)}", error, tries)
+                await self._back_off(f"stopping {id_}", error, tries)
 
     async def _destroy(self, attempt: int) -> None:
         self._end_wait()

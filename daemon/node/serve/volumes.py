@@ -29,6 +29,8 @@ class VolumeEndpoints:
         """ClientVolume.Read."""
         from daemon.node.volumes.mirror import answer
 
+        if request.query.lists_images:
+            return api.FilePage(images=await self._manager().images(request.storage_id))
         path = await self._manager().path(request.storage_id)
         try:
             return await asyncio.to_thread(answer, path, request.query)

@@ -235,6 +235,17 @@ class VolumeManager:
             self._known(record.storage_id).pause = pause
         return pause
 
+    async def images(self, storage_id: str) -> dict[str, tuple[str, ...]]:
+        """Those of the allocations that would move with a volume. Raises: Conflict."""
+        users = self._site.users_of([self.record(storage_id)])
+        found = {}
+        try:
+            for user in (*users, *self._site.order.colocated_with(users)):
+                found.update(await user.images())
+        except DriverError as error:
+            raise Conflict(f"the source node cannot say which images it runs: {error.message}") from None
+        return found
+
     async def take_offline(self, storage_id: str) -> list[str]:
         """Pause the users until the move or restore has ended. Returns warnings. Raises: Conflict, sqlite3.Error."""
         volume = self._known(storage_id)

@@ -118,8 +118,7 @@ class Steps:
                     await self._call(api.NODE_REPORT_STEP, sent := self._report)
 
     async def _work(self, step: Step, grant: api.StepGrant) -> None:
-        for task in grant.tasks:
-            await self._preflight(task)
+        await self._preflight(step, grant)
         if step.uses_restic:
             await self._run_restic(step, grant)
         elif step is Step.STOP and self._operation.pauses:
@@ -132,14 +131,22 @@ class Steps:
         else:
             path = await self._volumes.path(self._record.storage_id)
             await self._copy(path, grant.index, is_final=step is Step.SYNC)
+            # a long copy outlasts the pulled images, and perhaps their tags
+            await self._preflight(step, grant)
 
-    async def _preflight(self, task: api.ArrivingTask) -> None:
-        try:
-            if task.user:
-                await in_thread(find_account, task.user)
-            await self._site.driver(task.driver).preflight(task.config, task.namespace)
-        except DriverError as error:
-            raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None
+    async def _preflight(self, step: Step, grant: api.StepGrant) -> None:
+        images: dict[str, tuple[str, ...]] = {}
+        if step is Step.COPY and any("image" in task.config for task in grant.tasks):
+            page = await self._page(self._fetch_request(grant.index), api.FileQuery(lists_images=True))
+            images = page.images
+        for task in grant.tasks:
+            digests = images.get(str(task.config.get("image")), ())
+            try:
+                if task.user:
+                    await in_thread(find_account, task.user)
+                await self._site.driver(task.driver).preflight(task.config, task.namespace, digests)
+            except DriverError as error:
+                raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         orders, record = grant.orders, self._record
@@ -165,11 +172,8 @@ class Steps:
 
     # ---- moves ----
 
-    async def _copy(self, path: str, index: int, *, is_final: bool) -> None:
-        mirror = self._mirror or await in_thread(Mirror, path)
-        # the index of an interrupted pass may be incomplete
-        self._mirror = None
-        request = api.FetchFilesRequest(
+    def _fetch_request(self, index: int) -> api.FetchFilesRequest:
+        return api.FetchFilesRequest(
             node_id=self._report.node_id,
             secret_id=self._report.secret_id,
             operation_id=self._operation.id,
@@ -179,6 +183,12 @@ class Steps:
             state_index=index,
             query=api.FileQuery(),
         )
+
+    async def _copy(self, path: str, index: int, *, is_final: bool) -> None:
+        mirror = self._mirror or await in_thread(Mirror, path)
+        # the index of an interrupted pass may be incomplete
+        self._mirror = None
+        request = self._fetch_request(index)
         now_s = asyncio.get_running_loop().time
         for _ in range(1 if is_final else _PASSES_MAX):
             began_s = now_s()

@@ -462,6 +462,45 @@ def test_a_task_that_a_pause_must_kill_causes_a_warning(place):
 
 
 @pytest.mark.long
+def test_a_pause_waits_for_a_task_that_saves_for_longer_than_its_kill_timeout(place):
+    save = "timeout 8 yes >/dev/null; echo saved >>pg/saves; exit"
+    with running(place / "c", "127.0.211", nodes=2) as site:
+        deploy(site)
+        site.type("job", "run", text=JOB.replace("exec sleep 9999", f"trap '{save}' INT; sleep 9999 & wait"))
+        for verb in ("backup", "move"):
+            assert "had to be killed" not in stderr_of(site, "volume", verb, "pg")
+        assert (folder(site, "pg") / "saves").read_text() == "saved\n" * 2
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
+def test_the_state_is_stored_beyond_its_retention_on_a_server_that_refuses_deletions(place):
+    address = "127.0.212.9:8000"
+    with subprocess.Popen(
+        ["rclone", "serve", "restic", "--append-only", "--addr", address, place / "backups"]
+    ) as server:
+        try:
+            with running(place / "c", "127.0.212", nodes=1) as site:
+                # each change of the target causes a snapshot
+                for count in range(1, 29):
+                    site.target(f"rest:http://{address}", f'snapshot_interval = "{count}h"')
+                    site.wait(
+                        "a snapshot",
+                        lambda count=count: len(list(place.glob("backups/*/snapshots/*"))) >= count,
+                    )
+                site.wait(
+                    "the warning", lambda: "append_only" in site.cluster.run("cluster", "status").stdout
+                )
+                site.target(f"rest:http://{address}", 'snapshot_interval = "1h"\nappend_only = true')
+                site.wait(
+                    "its end", lambda: "append_only" not in site.cluster.run("cluster", "status").stdout
+                )
+                site.wait("no alert", lambda: "state-backup" not in site.cluster.run("alerts").stdout)
+        finally:
+            server.kill()
+
+
+@pytest.mark.long
 def test_a_job_whose_artifact_is_gone_is_not_moved_and_its_drain_fails(place):
     (place / "file").write_text("content")
     handler = partial(SimpleHTTPRequestHandler, directory=place)

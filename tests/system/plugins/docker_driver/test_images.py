@@ -38,10 +38,10 @@ class Registry:
         self.client = client
         self.address = address
 
-    def push(self, tag: str = "1") -> str:
+    def push(self, tag: str = "1", name: str = "") -> str:
         """A new image in the registry that is not on the engine; its name."""
         unique = uuid.uuid4().hex[:8]
-        name = f"{self.address}/app-{unique}"
+        name = name or f"{self.address}/app-{unique}"
         made = self.client.create_container_from_config({"Image": BUSYBOX, "Cmd": ["true"]})["Id"]
         self.client.commit(made, name, tag, changes=[f"LABEL unique={unique}"])
         self.client.remove_container(made)
@@ -439,6 +439,46 @@ async def test_a_preflight_finds_what_would_fail_the_start(drivers, config, why)
     await driver.preflight(good, "")
     with pytest.raises(DriverError, match=why):
         await driver.preflight(good | config, "")
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"mounts": [{"type": "bind", "source": "/absent", "target": "/a"}]},
+        {"devices": [{"host_path": "/dev/absent"}]},
+    ],
+)
+async def test_a_preflight_finds_a_missing_host_path(drivers, config):
+    driver = drivers.make(volumes={"enabled": True}, allow_privileged=True)
+    with pytest.raises(DriverError, match="absent does not exist"):
+        await driver.preflight({"image": BUSYBOX, "pull_policy": "never"} | config, "")
+
+
+async def test_a_preflight_judges_only_the_credentials_that_it_knows(drivers, registry):
+    driver, image = drivers.make(), registry.push()
+    await driver.preflight({"image": image, "auth": AUTH | {"password": "${secret.registry.password}"}}, "")
+    with pytest.raises(DriverError, match="unauthorized"):
+        await driver.preflight({"image": image, "auth": AUTH | {"password": "wrong"}}, "")
+
+
+@pytest.mark.parametrize("tag", ["16", "latest"])
+async def test_a_move_never_changes_the_image(drivers, make_task, registry, client, tag):
+    driver, image = drivers.make(), registry.push(tag)
+    config = {"image": image, "auth": AUTH}
+    task = make_task("sleep 99", config=config)
+    await driver.start(task)
+    running = client.inspect_image(image)["Id"]
+    digests = await driver.image_digests(task.id)
+    await driver.destroy(task.id)
+    client.remove_image(running, force=True)
+    registry.push(tag, image.rpartition(":")[0])
+    if tag == "latest":
+        with pytest.raises(DriverError, match="another image"):
+            await driver.preflight(config, "", digests)
+        await driver.preflight(config | {"force_pull": True}, "", digests)
+    else:
+        await driver.preflight(config, "", digests)
+        assert client.inspect_image(image)["Id"] == running
 
 
 async def test_a_paused_task_resumes_with_its_anonymous_volumes_and_leaves_none(drivers, make_task, client):
