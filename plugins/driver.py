@@ -70,6 +70,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     flags: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep
         these. With any of them, `host_path` is also read-only already if the task shall have it so.
     populate: if the directory is empty, it first gets the files that the task's image has at `task_path`.
+    selinux_label: `z` or `Z`, if an engine that uses SELinux shall relabel it.
     """
 
     host_path: str
@@ -78,6 +79,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     propagation: str = "private"
     flags: tuple[str, ...] = ()
     populate: bool = False
+    selinux_label: str = ""
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):

@@ -24,7 +24,8 @@ BUNDLED = {
     "python=3.13": ("python", "python3", "python3.13"),
     "pip": (),
     "restic": ("restic",),
-    "caddy": ("caddy",),
+    # later versions may limit headers and stalled transfers, and drop `root_ca_pool`
+    "caddy=2.11": ("caddy",),
 }
 #: dependencies of Python that only compilers, windows and its interactive prompt need; and GCC's runtime, which
 #: every distribution has.

@@ -41,7 +41,7 @@ unpacked=$prefix/versions/.unpacked
 trap 'rm -rf "$unpacked"' EXIT
 trap 'exit 130' HUP INT TERM
 rm -rf "$unpacked"
-[ "$(df -m --output=avail "$prefix/versions" | tail -n 1)" -ge @MIB@ ] || fail "$prefix needs @MIB@ MiB of free space"
+[ "$(($(stat -f -c '%a * %S' "$prefix/versions") / 1048576))" -ge @MIB@ ] || fail "$prefix needs @MIB@ MiB of free space"
 mkdir "$unpacked" && archive | tar -xzf - --no-same-owner -C "$unpacked" || fail "cannot unpack into $prefix; is the disk full?"
 [ -x "$unpacked/bin/python" ] || fail "$prefix is mounted with noexec; choose another directory with -prefix"
 "$unpacked/bin/python" -I -m daemon.cli.installer @SHA256@ "$prefix" -wait "$wait" -force $force

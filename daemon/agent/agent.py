@@ -107,7 +107,7 @@ class Agent:
         self._sockets: RaftSockets | None = None
         self.address = ""
         self._http = HttpListener(config)
-        self._diagnosis = NodeDiagnosis(data_dir, self._http, lambda: self._node)
+        self._diagnosis = NodeDiagnosis(config, data_dir, self._http, lambda: self._node)
         self._telemetry = Telemetry(
             config,
             notifier or Notifier({}),

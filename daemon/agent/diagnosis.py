@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
+from daemon.config.settings import AgentConfig
 from daemon.node.disk.probe import DiskProbe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.probe import unreachable
@@ -22,11 +23,18 @@ if TYPE_CHECKING:
     from daemon.node.agent import NodeAgent
     from daemon.server.server import Server
 
+_EXAMINE_S = 1.5
+
 
 class NodeDiagnosis:
     """The part that all agents have."""
 
-    def __init__(self, data_dir: Path, http: HttpListener, node: Callable[[], NodeAgent | None]) -> None:
+    def __init__(
+        self, config: AgentConfig, data_dir: Path, http: HttpListener, node: Callable[[], NodeAgent | None]
+    ) -> None:
+        self._config = config
+        self._examination: asyncio.Future[None] | None = None
+        self._host_notes: tuple[api.HostNote, ...] = ()
         self._node = node
         self._disks = DiskProbe()
         self._data_dir = data_dir
@@ -50,6 +58,7 @@ class NodeDiagnosis:
                     if each.problem or (each.device, each.total_bytes) not in known
                 ),
             ),
+            host_notes=await self._examine_host(node),
             failing_loops=failing_loops(),
             disk_free_bytes=disk.free,
             disk_total_bytes=disk.total,
@@ -58,6 +67,27 @@ class NodeDiagnosis:
             http_problem=self._http.problem,
             wall_ns=time.time_ns(),
         )
+
+    async def _examine_host(self, node: NodeAgent | None) -> tuple[api.HostNote, ...]:
+        """The last notes, if a firewall's program is slow: that must not make the agent look unresponsive."""
+        from daemon.node.host.examine import examine
+        from daemon.node.host.ports import port_notes
+
+        config = self._config
+        if config.dev or (node is not None and not node.ready.is_set()):
+            return ()
+        address = node.node.attributes.get("unique.network.ip-address", "") if node else config.bind_addr
+        mapped, published = node.port_mappings() if node else ([], [])
+        has_ipv6 = bool(config.client.bridge_network_subnet_ipv6)
+
+        def work() -> None:
+            notes = [*examine(config, address), *port_notes(mapped, published, has_ipv6=has_ipv6)]
+            self._host_notes = tuple(notes)
+
+        if self._examination is None or self._examination.done():
+            self._examination = asyncio.get_running_loop().run_in_executor(None, work)
+        await asyncio.wait([self._examination], timeout=_EXAMINE_S)
+        return self._host_notes
 
 
 class ServerDiagnosis:

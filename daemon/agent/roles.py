@@ -46,6 +46,7 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         "disk_total_mb": client.disk_total_mb,
         # a development agent serves this machine only: its ports are on the loopback interface, as with Nomad
         "network_interface": client.network_interface or ("lo" if config.dev else ""),
+        "network_address": client.network_address,
     }
     return NodeConfig(
         data_dir=data_dir,

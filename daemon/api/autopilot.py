@@ -23,6 +23,13 @@ class MembersResponse(Answer, frozen=True, kw_only=True):
     servers: tuple[ServerHealth, ...] = ()
 
 
+class Features(Answer, frozen=True, kw_only=True):
+    """What a command must know of a cluster to write a job for it."""
+
+    #: mapped ports respond only at their own addresses, unless they have `all_addresses`.
+    has_private_ports: bool = False
+
+
 class HealthResponse(Answer, frozen=True, kw_only=True):
     """What the autopilot finds. `failure_tolerance`: how many more voters may fail before the cluster loses its
     leader."""
@@ -84,6 +91,8 @@ class MembersRequest(Query, frozen=True, kw_only=True):
 SERVER_MEMBERS = Operation(
     "Status.Members", MembersRequest, MembersResponse, Kind.READ,
     needs=InCluster("node:read"), http="GET /v1/agent/members")
+FEATURES = Operation(
+    "Status.Features", Query, Features, Kind.READ, needs=InCluster("status:read"), http=None)
 SERVER_HEALTH = Operation(
     "Operator.ServerHealth", Query, HealthResponse, Kind.LEADER_READ,
     needs=InCluster("operator:read"), http="GET /v1/operator/autopilot/health")

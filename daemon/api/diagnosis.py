@@ -28,6 +28,18 @@ class Disk(Wire, frozen=True, kw_only=True):
     problem: str = ""
 
 
+class HostNote(Wire, frozen=True, kw_only=True):
+    """A setting of a machine that its operator may want to change."""
+
+    text: str
+    advice: str
+    commands: tuple[str, ...] = ()
+
+    @property
+    def remedy(self) -> str:
+        return "\n    ".join([self.advice, *self.commands])
+
+
 class Diagnosis(Answer, frozen=True, kw_only=True):
     """What only an agent itself knows. Times are by its own clock, and 0 stands for none."""
 
@@ -36,6 +48,7 @@ class Diagnosis(Answer, frozen=True, kw_only=True):
     disk_total_bytes: int = 0
     #: that disk again, which has the data_dir, and then those of allocations, volumes and images.
     disks: tuple[Disk, ...] = ()
+    host_notes: tuple[HostNote, ...] = ()
     #: the internal loops that keep failing, with their last errors.
     failing_loops: dict[str, str] = {}
     #: of a server, only for the leader: when each token that expires was last presented, by accessor.

@@ -12,6 +12,7 @@ from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.volumes import VOLUME_LIST
+from daemon.cli.ports import features
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
 from daemon.compose.edition import IMAGE_REVISION, META, Deployed
@@ -42,7 +43,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         volumes = {
             each.source for group in (job.task_groups if job else ()) for each in group.volumes.values()
         }
-    return Deployed(job, _level(session), is_hidden, frozenset(volumes))
+    return Deployed(job, _level(session), is_hidden, frozenset(volumes), features(session).has_private_ports)
 
 
 def _outline(session: Session, namespace: str, name: str) -> Job | None:
@@ -80,7 +81,7 @@ def pull_first(
     Returns the job with a change in each task whose image is new under the same name, so that a deployment replaces it.
     `meanwhile` is called every second. `built`: images that have just changed, and whether they were pushed.
     """
-    before, level, is_hidden, _ = deployed(session, job.namespace, job.id)
+    before, level, is_hidden, *_ = deployed(session, job.namespace, job.id)
     is_hidden = is_hidden or (before is not None and not before.task_groups)
     if is_hidden or (before is not None and level < PULL_SINCE):
         why = "this token may not read jobs" if is_hidden else "not all servers are upgraded"

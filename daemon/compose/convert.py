@@ -84,7 +84,10 @@ def convert(
         if service.group != service.name:
             _check_guest(service, services)
     owners = [each for each in services if each.group == each.name]
-    networks = [Network(each, count=each.replicas, spread=spread) for each in owners]
+    networks = [
+        Network(each, count=each.replicas, spread=spread, has_private_ports=edition.has_private_ports)
+        for each in owners
+    ]
     Network.share_numbers(networks)
     out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):

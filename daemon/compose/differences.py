@@ -35,7 +35,11 @@ _NO_EFFECT = (
     ("services.*.gpus.*", "device_ids options", ""),
     ("services.*.networks.*", "priority gw_priority driver_opts interface_name", ""),
     ("services.*.volumes.*", "image", ""),
-    ("services.*.volumes.*.bind", "selinux", "set volumes.selinuxlabel in the agent's docker plugin"),
+    (
+        "services.*.volumes.*.bind",
+        "selinux",
+        "for a host path, set volumes.selinuxlabel in the agent's docker plugin",
+    ),
     ("services.*.volumes.*.bind", "recursive", ""),
     ("services.*.build", IGNORED_IN_BUILD, "build the image yourself"),
     ("services.*.volumes.*.volume", "labels", ""),

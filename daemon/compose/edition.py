@@ -38,6 +38,8 @@ class Deployed(NamedTuple):
     is_hidden: bool = False
     #: the names of the dynamic volumes in its namespace.
     volumes: frozenset[str] = frozenset()
+    #: as in `Features`.
+    has_private_ports: bool = False
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -53,6 +55,7 @@ class Edition(NamedTuple):
     volumes: frozenset[str] = frozenset()
     job: Job | None = None
     feature_level: int = 0
+    has_private_ports: bool = True
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -67,7 +70,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
         f"to opt in, set `x-encamp: {{edition: {NEWEST}}}` at the top level",
     )
     if look_up is not None:
-        job, level, is_hidden, volumes = look_up(plain.get("namespace", ""), project.name)
+        job, level, is_hidden, volumes, has_private_ports = look_up(plain.get("namespace", ""), project.name)
         if is_hidden and not named and level >= SINCE:
             forms.refuse(
                 project.whole,
@@ -76,7 +79,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             )
         running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
         number = named or running or (NEWEST if level >= SINCE else 1)
-        chosen = Edition(number, number != running and not is_hidden, volumes, job, level)
+        chosen = Edition(number, number != running and not is_hidden, volumes, job, level, has_private_ports)
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'

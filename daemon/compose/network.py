@@ -18,7 +18,8 @@ from daemon.jobspec.source import Range
 class Network:
     """The `network` block of one service."""
 
-    def __init__(self, service: Service, *, count: int, spread: bool) -> None:
+    def __init__(self, service: Service, *, count: int, spread: bool, has_private_ports: bool) -> None:
+        self._has_private_ports = has_private_ports
         self._service = service
         self._count, self.spread = count, spread
         self.mode = service.get("network_mode", "bridge")
@@ -106,13 +107,15 @@ class Network:
             )
         new = {"static": static or None, "to": target, "loopback": is_loopback or None, "protocol": protocol}
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
+        # elsewhere it would change nothing, but replace the containers
+        new["all_addresses"] = (self._has_private_ports and address in ("0.0.0.0", "::")) or None
         same = ("static", "loopback") if protocol else ("static",)
         while label in self._ports and any(self._ports[label][0][key] != new[key] for key in same):
             label += "_too"
         known, _ = self._ports.setdefault(label, (new, entry.range))
         if known["protocol"] != protocol:
             known["protocol"] = None
-        if known["loopback"] != new["loopback"]:
+        if known["loopback"] != new["loopback"] or (new["all_addresses"] and not known["all_addresses"]):
             self._service.warn(entry, "this port gets the address of the earlier entry, for both TCP and UDP")
 
     @property

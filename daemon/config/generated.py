@@ -21,13 +21,16 @@ SECURE: dict[str, Any] = {
     "tls.auto": True,
     "http.networks": ["0.0.0.0/0", "::/0"],
 }
+#: False in a cluster that was founded with `-advertise`. Every machine that joins inherits it.
+WILDCARD = "client.bind_wildcard_default_host_network"
 #: the settings of the `server` block that belong to one machine.
 _OWN = ("enabled", "bootstrap_expect", "retry_join", "snapshot", "num_schedulers")
 _COMMENTS = {
     "bind_addr": "Other machines connect to this address.",
     "server.bootstrap_expect": "0 once the cluster exists: after losing its disk, this server must not found another.",
     "server.snapshot": "An hourly backup of the state. `encamp help backups` shows how to keep one elsewhere.",
-    "client": "This machine runs tasks.",
+    "client.enabled": "This machine runs tasks.",
+    WILDCARD: "Mapped ports respond only at the advertised address; see `encamp help hosts`.",
     "acl.require_token": "Without a token, a caller can only sign in.",
     "tls.auto": "The cluster's own CA issues and renews the certificate.",
     "http.networks": "The clients that may connect.",
@@ -42,6 +45,7 @@ def inherited(config: AgentConfig) -> dict[str, Any]:
         "server": [each for each in config.server.__struct_fields__ if each not in _OWN],
         "acl": config.acl.__struct_fields__,
         "audit": ["enabled"],
+        "client": [WILDCARD.removeprefix("client.")],
         "tls": ["auto", "auto_ttl_s"],
         "http": ["access", *(("networks", "hosts", "origins") if config.tls.auto else ())],
         "ports": ["http"] if config.tls.auto else [],

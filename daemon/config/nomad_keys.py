@@ -46,7 +46,7 @@ _IGNORED = {
         server.plan_rejection_tracker server.root_key_gc_interval server.root_key_gc_threshold server.search""",
     "CSI claims need no garbage collection": """server.csi_plugin_gc_threshold server.csi_volume_claim_gc_interval
         server.csi_volume_claim_gc_threshold""",
-    "it tunes Nomad's clients": """client.alloc_mounts_dir client.bind_wildcard_default_host_network
+    "it tunes Nomad's clients": """client.alloc_mounts_dir
         client.client_max_port client.client_min_port client.cpu_disable_dmidecode client.disk_free_mb
         client.fingerprint client.gc_volumes_on_node_gc client.no_host_uuid""",
     "bandwidth is not scheduled": "client.network_speed",

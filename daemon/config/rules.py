@@ -286,6 +286,8 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         need(
             not volume.path or volume.path.startswith("/"), where, f'"{volume.path}" is not an absolute path'
         )
+    if address := client.network_address:
+        need(parse_ip(address) is not None, "client.network_address", f'"{address}" is not an IP address')
     for name, network in client.host_networks.items():
         _check_host_network(name, network, need)
     _check_artifact(client.artifact, need)

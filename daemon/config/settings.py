@@ -205,6 +205,8 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     memory_total_mb: int = 0
     disk_total_mb: int = 0
     network_interface: str = ""
+    network_address: str = ""
+    bind_wildcard_default_host_network: bool = True
     bridge_network_name: str = "encamp"
     bridge_network_subnet: str = "172.26.64.0/20"
     bridge_network_subnet_ipv6: str = ""

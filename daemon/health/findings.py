@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import UTC
 from typing import Literal
 
-from daemon.api.diagnosis import Diagnosis, Disk
+from daemon.api.diagnosis import Diagnosis, Disk, HostNote
 from daemon.api.ingress import RouteStatus
 from daemon.api.node_list import NodeStub
 from daemon.api.rebalance import UnmetSpreadsResponse
@@ -208,6 +208,23 @@ def _agents(facts: Facts) -> _Found:
     for each in facts.agents:
         for loop, error in each.said.failing_loops.items():
             yield "warning", f"on {each.name}, {loop} keeps failing: {error}", f"See {AGENT_LOG}."
+
+
+def _hosts(facts: Facts) -> _Found:
+    names: dict[HostNote, list[str]] = {}
+    for each in facts.agents:
+        for note in each.said.host_notes:
+            names.setdefault(note, []).append(each.name)
+    # those with commands first, because each machine may have a note about its own address
+    notes = sorted(names, key=lambda note: not note.commands)
+    for note in notes[:_LISTED_MAX]:
+        yield "note", f"on {_names(names[note])}, {note.text}", note.remedy
+    if others := {name for note in notes[_LISTED_MAX:] for name in names[note]}:
+        yield (
+            "note",
+            f"there are further notes about {_names(list(others))}",
+            "`encamp help hosts` explains them.",
+        )
 
 
 def _versions(facts: Facts) -> _Found:
@@ -577,6 +594,7 @@ _RULES: dict[str, Callable[[Facts], _Found]] = {
     "Quorum": _quorum,
     "Nodes": _nodes,
     "Agents": _agents,
+    "Hosts": _hosts,
     "Versions": _versions,
     "Clocks": _clocks,
     "Ports": _ports,

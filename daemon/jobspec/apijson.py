@@ -34,7 +34,6 @@ _UNSUPPORTED_NAMES = {
     ("task", "kind"): "Kind UsesConnect",
     ("gateway service", "ca_file"): "CAFile",
     ("gateway service", "sni"): "SNI",
-    ("volume_mount", "selinux_label"): "SELinuxLabel",
     ("sidecar_service", "disable_default_tcp_check"): "DisableDefaultTCPCheck",
 }
 #: values that Nomad fills in, and that count as missing.

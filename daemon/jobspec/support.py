@@ -42,7 +42,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("task network", "device"): ("",),
     ("task network", "cidr"): ("",),
     ("task network", "ip"): ("",),
-    ("volume_mount", "selinux_label"): ("",),
     ("resources", "secrets"): (0,),
     ("resources", "numa"): (),
     ("logs", "enabled"): (True,),

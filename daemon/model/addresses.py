@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address
 
+#: how the names of the interfaces for containers and virtual machines begin.
+CONTAINER_BRIDGES = ("docker", "br-", "podman", "cni", "virbr", "lxdbr")
+_PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
+
 
 @lru_cache(maxsize=64)  # each HTTP request has its client's address checked several times
 def parse_ip(text: str) -> IPv4Address | IPv6Address | None:
@@ -26,6 +30,16 @@ def parse_ip_without_zone(text: str) -> IPv4Address | IPv6Address | None:
 
 def is_loopback(host: str) -> bool:
     return address.is_loopback if (address := parse_ip(host)) else host == "localhost"
+
+
+def is_public(host: str) -> bool:
+    """Whether it is an address outside the ranges for private networks."""
+    from ipaddress import ip_network
+
+    address = parse_ip(host)
+    if address is None or address.is_loopback or address.is_link_local or address.is_unspecified:
+        return False
+    return not any(address in ip_network(each) for each in _PRIVATE)
 
 
 def host_port(host: str, port: int | str) -> str:

@@ -41,6 +41,7 @@ _ACRONYMS = {
     "numa": "NUMA",
     "cni": "CNI",
     "csi": "CSI",
+    "selinux": "SELinux",
     "ui": "UI",
     "os": "OS",
     "uid": "UID",

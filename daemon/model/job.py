@@ -43,7 +43,7 @@ KILL_TIMEOUT_MAX_S = 30
 class VolumeMount(Wire, frozen=True, kw_only=True):
     """Where a volume of the group appears in a task."""
 
-    newer: ClassVar[dict[str, int]] = {"populate": 3}
+    newer: ClassVar[dict[str, int]] = {"populate": 3, "selinux_label": 5}
 
     volume: str
     destination: str
@@ -51,6 +51,7 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
     propagation_mode: str = "private"
     #: not in Nomad: an empty volume gets the image's files.
     populate: bool = False
+    selinux_label: str = ""
 
 
 class MountOptions(Wire, frozen=True, kw_only=True):

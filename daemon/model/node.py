@@ -18,6 +18,8 @@ MOVED_ADDRESSES = "unique.network.moved-addresses"
 MESH_FAILING = "unique.mesh.failing"
 #: why other machines cannot reach the ports that are mapped to the bridge.
 BRIDGE_BLOCKED = "unique.network.bridge-blocked"
+#: the attribute of a node that maps ports only at their own addresses.
+PRIVATE_PORTS = "network.ports.private"
 #: followed by the directory of a volume: why that cannot be written.
 VOLUME_PROBLEM = "unique.storage.volume-problem."
 #: in the meta of a drain before a shutdown. Its value says whether the node took new work before.

@@ -10,7 +10,7 @@ class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
     number)."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5}
 
     label: str
     value: int = 0
@@ -21,6 +21,8 @@ class Port(Wire, frozen=True, kw_only=True):
     loopback: bool = False
     #: not in Nomad: `tcp` or `udp`; "": it is mapped for both.
     protocol: str = ""
+    #: not in Nomad: it is mapped at all addresses, whatever the node's default is.
+    all_addresses: bool = False
 
 
 class Segment(Wire, frozen=True, kw_only=True):
@@ -96,7 +98,7 @@ class Resources(Wire, frozen=True, kw_only=True):
 class AllocatedPort(Wire, frozen=True, kw_only=True):
     """A port of an allocation. Only a port that is not `static` may get another number."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5}
 
     label: str
     value: int
@@ -107,6 +109,7 @@ class AllocatedPort(Wire, frozen=True, kw_only=True):
     #: as in `Port`. Only the node sets these, when it maps the port.
     loopback: bool = False
     protocol: str = ""
+    all_addresses: bool = False
 
 
 class AllocatedDevice(Wire, frozen=True, kw_only=True):

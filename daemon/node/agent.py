@@ -51,6 +51,7 @@ from daemon.node.identity import Identity
 from daemon.node.machine import Machine
 from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
+from daemon.node.network import plan
 from daemon.node.ports import ServerPort
 from daemon.node.report import Reporter
 from daemon.node.restart import announce_stop
@@ -178,6 +179,12 @@ class NodeAgent:
             name for name in attributes if name.startswith("unique.driver.") and name.endswith(".data_dir")
         )
         return [str(self.config.alloc_path), *(attributes[name] for name in names)]
+
+    def port_mappings(self) -> tuple[list[plan.Mapping], list[plan.Mapping]]:
+        """Those of the node's networks, and those that container engines have published."""
+        living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
+        published = [each for placed in living for each in plan.published(placed.alloc, placed.group)]
+        return self._machine.networks.mapped(), published
 
     def _volume_paths(self) -> dict[str, bool]:
         static = self.config.client.host_volumes.values()

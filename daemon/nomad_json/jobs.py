@@ -12,7 +12,7 @@ from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode
 from daemon.model.credentials import Identity
 from daemon.model.enums import JobType
-from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
+from daemon.model.job import Job, JobSource, Task, TaskGroup
 from daemon.model.payload import unpack_payload
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
@@ -120,7 +120,6 @@ shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), fin
 shape(Task, finish=_task, constants=_nulls("Consul Schedule") | _texts("Kind"))
 shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
-shape(VolumeMount, constants=_texts("SELinuxLabel"))
 shape(Service, constants=_nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")
       | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
 shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"FailuresBeforeWarning": 0},

@@ -107,16 +107,14 @@ def _columns(
         return ()
     ranker = at.ranker
     asked = (*ranker.ports.static, *ranker.ports.dynamic)
-    by_network = {
-        name: _addresses(at.plan.fleet, nodes, port)
-        for name, port in {port.host_network: port for port in asked}.items()
-    }
+    kinds = {(port.host_network, port.loopback): port for port in asked}
+    addresses = {kind: _addresses(at.plan.fleet, nodes, port) for kind, port in kinds.items()}
     return tuple(
         PortColumn(
             label=port.label,
             to=port.to,
             values=np.array([held[i].value for held in ports], dtype="<u2").tobytes(),
-            host_ips=by_network[port.host_network],
+            host_ips=addresses[port.host_network, port.loopback],
             static=i < len(ranker.ports.static),
             ignore_collision=port.ignore_collision,
         )

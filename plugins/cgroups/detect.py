@@ -27,6 +27,10 @@ V2_CONTROLLERS = ("cpu", "memory", "pids", "cpuset")
 SLICE = "encamp.slice"
 #: the group that systemd delegates to encamp where older units, without the slice, are installed.
 DELEGATED = "system.slice/encamp-tasks.service"
+ENABLE_MEMORY = (
+    "add cgroup_enable=memory to the kernel's command line "
+    "(Raspberry Pi OS: /boot/firmware/cmdline.txt), and reboot"
+)
 
 
 class Machine:

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Final, TypeVar
 
 from msgspec.structs import replace
 
-from plugins.docker_driver import auth
+from plugins.docker_driver import auth, selinux
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
@@ -221,10 +221,18 @@ class Launcher:
             if self.needs_pause_container and joins_allocation(task, config):
                 await self.pause_containers.ensure(task)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
+            bound = [mount for mount in body["HostConfig"]["Mounts"] if mount["Type"] == "bind"]
+            if info.get("MemoryLimit") is False:
+                self.report(
+                    task.id, "The container gets no memory limit, because its engine has no memory cgroup"
+                )
             if task.anonymous_volumes_dir:
                 await self._keep_anonymous(name, task, body)
             elif task.resumes is not None:
                 await self._inherit_volumes(task.resumes.state["container_id"], body["HostConfig"])
+            if selinux.is_enabled(info):
+                anonymous = [mount["Target"] for mount in body["HostConfig"]["Mounts"] if mount not in bound]
+                selinux.label_mounts(body["HostConfig"], task, anonymous)
             container_id = await self._make(name, task, config, body)
         except BaseException:
             await self._let_go(name)

@@ -25,7 +25,7 @@ import msgspec
 
 from plugins import configblock, memory_files, mounts
 from plugins.alloc_user import SHARED, own_user
-from plugins.cgroups.detect import Machine
+from plugins.cgroups.detect import ENABLE_MEMORY, Machine
 from plugins.cgroups.layout import plan_for_runtime
 from plugins.driver import (
     Capabilities,
@@ -128,6 +128,8 @@ class ExecDriver(SupervisedDriver):
         self._runtime = self._runtime._replace(program=program)
         if os.geteuid() != 0:
             return f"needs root to create namespaces and cgroups; the agent runs as uid {os.geteuid()}"
+        if machine is not None and "memory" not in machine.controllers:
+            return f"the memory cgroup is off; {ENABLE_MEMORY}"
         return why
 
     async def start(self, task: TaskConfig) -> TaskHandle:

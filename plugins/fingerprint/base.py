@@ -43,7 +43,7 @@ class ProbeContext(msgspec.Struct, frozen=True, kw_only=True):
     """The data that a probe may use. Tests replace the root directories by recorded trees.
 
     overrides: client settings that replace detected values: cpu_total_compute, memory_total_mb, disk_total_mb,
-        disk_free_mb, network_interface, network_speed.
+        disk_free_mb, network_interface, network_address, network_speed.
     """
 
     data_dir: Path

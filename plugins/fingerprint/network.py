@@ -37,7 +37,7 @@ def machine_addresses() -> Addresses:
             if entry.family in (socket.AF_INET, socket.AF_INET6)
         ]
         for name, entries in psutil.net_if_addrs().items()
-        if name in up
+        if name.partition(":")[0] in up
     }
 
 
@@ -54,6 +54,8 @@ class NetworkProbe(Fingerprinter):
         """Choose the interface. Raises ValueError when the configured one cannot be used."""
         known = {name: ordered(found) for name, found in self.addresses().items()}
         chosen = str(context.overrides.get("network_interface") or "")
+        if wanted := context.overrides.get("network_address"):
+            chosen = _put_first(known, str(ipaddress.ip_address(wanted)))
         if chosen and not known.get(chosen):
             names = ", ".join(sorted(name for name, found in known.items() if found)) or "none"
             raise ValueError(
@@ -73,6 +75,15 @@ class NetworkProbe(Fingerprinter):
             resources=NodeResources(networks=networks, addresses=addresses),
             links={"unique.network.interface": device},
         )
+
+
+def _put_first(known: Addresses, address: str) -> str:
+    """Returns its interface. Raises ValueError if none has it, because another address might be a public one."""
+    for name, found in known.items():
+        if address in found:
+            found.sort(key=lambda each: each != address)
+            return name
+    raise ValueError(f"client.network_address {address} is on no interface that is up")
 
 
 def ordered(addresses: list[str]) -> list[str]:

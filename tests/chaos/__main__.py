@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.chaos import installation
+from tests.chaos.machine import FIREWALLS
 from tests.chaos.programs import Failure
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.runner import Run
@@ -30,13 +31,14 @@ _PROGRAMS = (
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="make chaos",
-        usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [OUT=DIR]",
+        usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [FIREWALL=NAME] [OUT=DIR]",
     )
     parser.add_argument("--round", default="")
     parser.add_argument("--minutes", type=float)
     parser.add_argument("--seed", type=int)
     parser.add_argument("--encamp")
     parser.add_argument("--s3", action="store_true")
+    parser.add_argument("--firewall", choices=list(FIREWALLS), default="")
     parser.add_argument("--out", type=lambda text: Path(text).absolute())
     parser.add_argument("--cache", type=Path, required=True)
     options = parser.parse_args()
@@ -44,12 +46,14 @@ def main() -> int:
     try:
         options.known = [entry for entry in known_failures.load() if entry.round]
         rounds = _choose_rounds(options)
-        _check_computer()
+        _check_computer(options.firewall)
         if options.out:
             options.out.mkdir(parents=True, exist_ok=True)
         own = str(Path(sys.executable).with_name("encamp"))
         judged = installation.find(options.encamp or own, options.cache)
-        run = Run(judged, options.known, is_checkout=not options.encamp, out=options.out)
+        run = Run(
+            judged, options.known, is_checkout=not options.encamp, out=options.out, firewall=options.firewall
+        )
         if options.s3:
             run.s3_program = s3.install(options.cache)
         return sandboxed(partial(run.play_all, rounds))
@@ -87,10 +91,10 @@ def _for_minutes(rounds: Iterable[Round], minutes: float) -> Iterator[Round]:
             return
 
 
-def _check_computer() -> None:
+def _check_computer(firewall: str) -> None:
     if os.geteuid() != 0:
         raise Failure("only root can create the machines: run it with sudo")
-    missing = [name for name in _PROGRAMS.split() if not shutil.which(name, path=PATH)]
+    missing = [name for name in f"{_PROGRAMS} {firewall}".split() if not shutil.which(name, path=PATH)]
     if missing:
         raise Failure(f"install these programs first: {' '.join(missing)}")
 

@@ -6,9 +6,11 @@ import json
 import re
 import socket
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
+from itertools import compress
 from pathlib import Path
 
 import psutil
@@ -133,11 +135,25 @@ def ports(cluster: Cluster) -> None:
     """Only the ports that the firewall opens accept a connection at a machine's public address."""
     for machine in cluster.machines:
         undeclared = [port for port in _possible_ports(machine) if port not in PUBLIC_PORTS]
-        accepting = [str(port) for port in undeclared if _accepts(machine.public_address, port)]
+        # a firewall that drops packets makes each attempt wait
+        with ThreadPoolExecutor(64) as pool:
+            results = pool.map(partial(_accepts, machine.public_address), undeclared)
+        accepting = [str(port) for port in compress(undeclared, results)]
         if accepting:
             cluster.timeline.report(
                 5, "open-port", machine.name, f"open at its public address: {', '.join(accepting)}"
             )
+
+
+def lookups(cluster: Cluster) -> None:
+    """A container of the Compose project resolves another service 1,000 times."""
+    machine = cluster.host_of("notes")
+    container = machine.run("docker", "ps", "--quiet", "--filter", "ancestor=notes:musl").split()[0]
+    script = "for i in $(seq 1000); do /lookup store || true; done"
+    resolved = len(machine.run("docker", "exec", container, "sh", "-c", script).split())
+    cluster.timeline.remark(f"{resolved} of 1000 lookups succeeded")
+    if resolved < 1000:
+        cluster.timeline.report(5, "failed-lookup", "notes", f"only {resolved} of 1000 lookups succeeded")
 
 
 def _accepts(address: str, port: int) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 import shutil
 import time
@@ -18,7 +19,7 @@ from tests.chaos import network, outside
 from tests.chaos.checks import RECOVERY_S
 from tests.chaos.clients import SHOP, Clients
 from tests.chaos.installation import Installation
-from tests.chaos.machine import Machine
+from tests.chaos.machine import FIREWALLS, Machine
 from tests.chaos.programs import Failure, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
 from tests.chaos.timeline import JOBS, Step, Timeline
@@ -47,12 +48,14 @@ def postgres_programs() -> Path:
 class Cluster:
     clients: Clients
 
-    def __init__(self, installation: Installation, cgroup: Cgroup, cleanup: ExitStack) -> None:
+    def __init__(
+        self, installation: Installation, cgroup: Cgroup, cleanup: ExitStack, firewall: str = ""
+    ) -> None:
         #: the network share, which is the operator's working directory, and has the backups.
         self.share = WORK / "share"
         shutil.copytree(_HERE / "stack", self.share)
         cleanup.callback(shutil.rmtree, self.share)
-        self.machines = [Machine(number, WORK, cgroup, installation) for number in network.MACHINES]
+        self.machines = [Machine(number, WORK, cgroup, installation, firewall) for number in network.MACHINES]
         cleanup.callback(at_once, Machine.remove, self.machines)
         #: whose machine a fault or a drain strikes: a job, or "leader".
         self.target = "db"
@@ -132,21 +135,33 @@ class Cluster:
         machine.boot()
         machine.run("cp", "local.hcl", "/etc/encamp")
         machine.run("systemctl", "start", "docker")
+        if machine.firewall:
+            machine.run("sh", "-c", FIREWALLS[machine.firewall][1])
         for libc in ("glibc", "musl"):
             machine.run("docker", "import", f"{libc}.tar", f"notes:{libc}")
 
     def _form(self) -> None:
         first, *others = self.machines
 
-        def encamp(line: str, machine: Machine = first) -> str:
-            return machine.run(self.command, *line.split(), timeout_s=300)
+        def encamp(line: str) -> str:
+            return first.run(self.command, *line.split(), timeout_s=300)
 
-        encamp(f"cluster init -advertise {first.private_address}")
+        self._enrol(first, f"cluster init -advertise {first.private_address}")
         join_token = encamp("cluster token -role server -ingress -uses 2").split()[-1]
-        at_once(lambda machine: encamp(f"cluster join {join_token}", machine), others)
+        at_once(lambda machine: self._enrol(machine, f"cluster join {join_token}"), others)
         roots = network.ACME_ROOT.read_text() + encamp("cluster ca")
         token = json.loads(encamp("acl token create -type management -json"))["SecretID"]
         self.clients = Clients(self.machines, roots, token, self._cleanup)
+
+    def _enrol(self, machine: Machine, line: str) -> None:
+        """The operator opens the firewall only with the commands that encamp prints."""
+        if machine.firewall:
+            said = machine.run(
+                "sh", "-c", '"$@" 2>&1 || true', "sh", self.command, *line.split(), timeout_s=300
+            )
+            for advised in re.findall(r"(?m)^ +((?:ufw|firewall-cmd) .*)", said):
+                machine.run(*advised.split())
+        machine.run(self.command, *line.split(), timeout_s=300)
 
     # ---- commands ----
 

@@ -24,8 +24,11 @@ SHARE = "/mnt/share"
 DATA = "/mnt/data"
 #: what the production guide opens to everybody.
 PUBLIC_PORTS = (80, 443, 4646)
-#: mapped ports pass a default policy, but not a rule for their interface (docs/manual/networks.md).
-NO_PUBLIC_FORWARDING = "FORWARD -i wan -p tcp --syn -j REJECT --reject-with tcp-reset"
+#: a firewall that replaces the rules below -> its files in /etc, and the command that turns it on.
+FIREWALLS = {
+    "ufw": ("ufw default/ufw", "ufw --force enable && systemctl enable ufw"),
+    "firewalld": ("firewalld", "systemctl enable --now firewalld && firewall-cmd --state"),
+}
 
 _FIREWALL = f"""\
 *filter
@@ -36,7 +39,6 @@ _FIREWALL = f"""\
 -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
 -A INPUT -i wan -p tcp -m multiport --dports {",".join(map(str, PUBLIC_PORTS))} -j ACCEPT
 -A INPUT -i wan -p tcp -j REJECT --reject-with tcp-reset
--A {NO_PUBLIC_FORWARDING}
 COMMIT
 """
 _DIRECTORIES = "dev proc sys run usr root tmp var/lib var/log var/tmp mnt/data etc/encamp etc/default etc/ssl"
@@ -47,7 +49,10 @@ _JOIN_CGROUPS = 'for group in $CGROUPS; do echo 0 >"$group/cgroup.procs"; done; 
 
 
 class Machine:
-    def __init__(self, number: int, directory: Path, cgroup: Cgroup, installation: Installation) -> None:
+    def __init__(
+        self, number: int, directory: Path, cgroup: Cgroup, installation: Installation, firewall: str = ""
+    ) -> None:
+        self.firewall = firewall
         self.name = f"m{number}"
         self.private_address = f"{network.SUBNETS['lan']}.{number}"
         self.public_address = f"{network.SUBNETS['wan']}.{number}"
@@ -74,7 +79,8 @@ class Machine:
         (root / "var/run").symlink_to("/run")
         for name in ("bin", "sbin", "lib", "lib64"):
             (root / name).symlink_to(f"usr/{name}")
-        for name in _ETC.split():
+        of_firewall = FIREWALLS[self.firewall][0] if self.firewall else ""
+        for name in (*_ETC.split(), *of_firewall.split()):
             if Path("/etc", name).exists():
                 run("cp", "-a", f"/etc/{name}", root / "etc" / name)
         (root / "etc/machine-id").write_text(f"{uuid.uuid4().hex}\n")
@@ -92,7 +98,8 @@ class Machine:
         """Returns as soon as systemd runs."""
         network.plug_in(self.name, self._number)
         in_network = ("nsenter", f"--net=/run/netns/{self.name}")
-        run(*in_network, "iptables-restore", stdin=_FIREWALL)
+        if not self.firewall:
+            run(*in_network, "iptables-restore", stdin=_FIREWALL)
         self._cgroup = self._parent_cgroup.create(self.name)
         command = [*in_network, "unshare", "--mount", "--uts", "--ipc", "--pid", "--fork"]
         command += [

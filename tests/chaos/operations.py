@@ -13,7 +13,7 @@ from tests.chaos import audits
 from tests.chaos.checks import RESTART_S
 from tests.chaos.clients import SLOW_REQUEST_S
 from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
-from tests.chaos.machine import NO_PUBLIC_FORWARDING, Machine
+from tests.chaos.machine import Machine
 from tests.chaos.programs import Refusal, expect, pause, retry, wait_until
 
 
@@ -296,6 +296,7 @@ def edit_compose(cluster: Cluster) -> None:
 def musl_image(cluster: Cluster) -> None:
     """The project changes to an image that resolves names as Alpine's do."""
     _run_notes(cluster, "musl-image", "-var LIBC=musl")
+    audits.lookups(cluster)
     pause(RESTART_S + 15)
     edit_compose(cluster)
 
@@ -303,8 +304,5 @@ def musl_image(cluster: Cluster) -> None:
 def private_port(cluster: Cluster) -> None:
     """The project publishes a port for the private network, behind a firewall that only denies by default."""
     _run_notes(cluster, "private-port", "-f notes/port.yaml")
-    machine = cluster.host_of("notes")
-    machine.run("iptables", "-D", *NO_PUBLIC_FORWARDING.split())
     audits.ports(cluster)
-    machine.run("iptables", "-I", *NO_PUBLIC_FORWARDING.split())
     edit_compose(cluster)

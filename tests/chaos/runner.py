@@ -29,6 +29,7 @@ class Run:
     out: Path | None
     #: None: the backups go to the network share.
     s3_program: Path | None = None
+    firewall: str = ""
     _results: list[Result] = field(default_factory=list)
     _cluster: Cluster | None = None
 
@@ -56,7 +57,7 @@ class Run:
 
     def _set_up(self, cgroup: Cgroup, cleanup: ExitStack) -> None:
         print(f"{_clock()} setting up a cluster with {self.installation.command}")
-        self._cluster = Cluster(self.installation, cgroup, cleanup)
+        self._cluster = Cluster(self.installation, cgroup, cleanup, self.firewall)
         cleanup.callback(self._leave_cluster)
         if self.s3_program is not None:
             self._cluster.use_s3(self.s3_program)

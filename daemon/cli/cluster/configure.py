@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from daemon.cli.cluster.machine import Machine, has_files
-from daemon.config.generated import render
+from daemon.config.generated import WILDCARD, render
 from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import host_port, is_loopback, parse_ip
+from daemon.model.addresses import host_port, is_loopback, is_public, parse_ip
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.template.sources import Interface
+from plugins.fingerprint.network import ordered
 from plugins.private import private_directory
+
+_BRIDGE_IPV6 = "fd00:a110:c8::/80"
 
 
 @dataclass(frozen=True)
@@ -35,13 +38,13 @@ def own_interface(wanted: str, peer: str = "") -> Interface:
     """The interface with this address or name; else that of the route to `peer`, or the default. Raises:
     InvalidInput."""
     known = sorted(machine_interfaces(), key=lambda each: ":" in each.address)
-    usable = [each for each in known if not (is_loopback(each.address) or each.address.startswith("fe80:"))]
     if peer and not wanted:
         family, *_, to = socket.getaddrinfo(peer, 9)[0]
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             # this only looks up the route
             probe.connect(to)
             wanted = probe.getsockname()[0]
+    usable = [each for each in known if _is_usable(each.address, wanted)]
     if (ip := parse_ip(wanted)) and ip.is_loopback:
         return Interface(name="lo", address=wanted)
     if wanted:
@@ -63,17 +66,43 @@ def own_interface(wanted: str, peer: str = "") -> Interface:
     return found[0]
 
 
+def _is_usable(address: str, wanted: str) -> bool:
+    if is_loopback(address) or address.startswith("fe80:"):
+        return False
+    return address == wanted or not address.startswith("169.254.")
+
+
+def network_settings(interface: Interface, known: Sequence[Interface], *, is_private: bool) -> dict[str, Any]:
+    """What makes tasks use its address. `is_private`: they must not follow the default route elsewhere. Pure."""
+    found = {}
+    if is_private or not interface.is_default:
+        found["client.network_interface"] = interface.name
+    addresses = ordered([each.address for each in known if each.name == interface.name])
+    rivals = [
+        each
+        for each in addresses
+        if (":" in each) == (":" in interface.address) and each != interface.address
+    ]
+    # the kernel's order may be another after a boot
+    may_turn_public = not is_public(interface.address) and any(map(is_public, rivals))
+    if interface.address in addresses[1:] or may_turn_public:
+        found["client.network_address"] = interface.address
+    if ":" in interface.address:
+        found["client.bridge_network_subnet_ipv6"] = _BRIDGE_IPV6
+    return found
+
+
 def settings_of(
     machine: Machine, choices: Choices, interface: Interface, given: Mapping[str, Any], *, is_server: bool
 ) -> dict[str, Any]:
-    """The configuration by its dotted keys. `given`: what the cluster decides. Pure."""
+    """The configuration by its dotted keys. `given`: what the cluster decides."""
     found: dict[str, Any] = {
         "name": choices.name,
         "data_dir": str(machine.data_dir),
         "key_file": str(machine.config_dir / ("cluster.key" if is_server else "node.key")),
         "server.enabled": is_server or "",
         "client.enabled": True,
-        "client.network_interface": "" if interface.is_default else interface.name,
+        **network_settings(interface, machine_interfaces(), is_private=WILDCARD in given),
         **given,
         "datacenter": choices.datacenter or given.get("datacenter", ""),
         'plugin "raw_exec".config.enabled': choices.raw_exec,
@@ -89,7 +118,8 @@ def settings_of(
         # without a limit the log would fill the disk, and then stop all changes
         found |= {'audit.sink "file".rotate_bytes': 50_000_000, 'audit.sink "file".rotate_max_files': 30}
     unwanted = ("client.", "plugin ") if choices.server_only else ()
-    return {key: value for key, value in found.items() if value != "" and not key.startswith(unwanted)}
+    wanted = (key for key in found if key == WILDCARD or not key.startswith(unwanted))
+    return {key: found[key] for key in wanted if found[key] != ""}
 
 
 def existing(machine: Machine) -> AgentConfig | None:

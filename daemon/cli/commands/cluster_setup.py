@@ -25,12 +25,13 @@ from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings, contexts_path
-from daemon.config.generated import MARK, SECURE
+from daemon.config.generated import MARK, SECURE, WILDCARD
 from daemon.config.settings import AgentConfig, Ports
 from daemon.model.acl import MANAGEMENT, Token
 from daemon.model.addresses import is_loopback
 from daemon.model.armor import CHARS_MAX
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
+from daemon.node.host.examine import examine
 from daemon.node.identity import load_identity
 from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.keys import Kind, key_text, read_keys
@@ -49,7 +50,8 @@ def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
         option("-server-only", is_flag=True, help="Run no tasks on this server, which then needs no privileges."),
         option("-dc", "datacenter", default="", metavar="NAME", help="The datacenter. Default: the leader's, or dc1."),
         option("-name", default="", metavar="NAME", help="The name of this machine. Default: its host name."),
-        option("-advertise", default="", metavar="IP", help="The address or interface to advertise to other machines."),
+        option("-advertise", default="", metavar="IP",
+               help="The address or interface for other machines. With `init`, mapped ports respond only there."),
     ):  # fmt: skip
         function = each(function)
     return function
@@ -70,6 +72,8 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
         if (config := configure.existing(machine)) is None:
             given = {"region": settings_of(ctx).region, "server.bootstrap_expect": 1, **SECURE}
             given |= {} if no_ingress or choices.server_only else _ingress_settings(console)
+            if choices.advertise:
+                given[WILDCARD] = False
             interface = configure.own_interface(choices.advertise)
             config = configure.configure(
                 machine, "init", configure.settings_of(machine, choices, interface, given, is_server=True)
@@ -102,8 +106,14 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
         machine.config_file.chmod(0o644)
         machine.finish()
     console.lines(report)
+    _advise(console, config, config.bind_addr)
     if is_loopback(config.bind_addr):
         console.warn(f"no other machine can reach {config.bind_addr}")
+
+
+def _advise(console: Console, config: AgentConfig, address: str) -> None:
+    for note in examine(config, address):
+        console.note(f"Note: {note.text}. {note.remedy}")
 
 
 def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> list[str]:
@@ -247,6 +257,8 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
         raise Conflict(
             f"{config.key_file} belongs to another cluster, and keys are never overwritten; move it away"
         )
+    # before the check of the ports, which a firewall fails
+    _advise(console, config, interface.address)
     if is_server:
         joiner.check_ports(config)
     machine.install(config)

@@ -103,6 +103,6 @@ def _report(found: Sequence[Finding]) -> Report:
     rows: list[list[Cell]] = []
     for each in found:
         rows.append([each.check, Styled(each.level, _STYLES[each.level]), clean(each.text)])
-        if each.advice:
-            rows.append([" ", " ", Styled(clean(each.advice), "dim")])
+        for line in each.advice.splitlines():
+            rows.append([" ", " ", Styled(clean(line), "dim")])
     return table(["Check", "Status", "Finding"], rows)

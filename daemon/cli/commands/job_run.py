@@ -172,6 +172,10 @@ def _submit(
     if json_output:
         session.console.json(_result(session, job, answer, verdict) | ({"URLs": urls} if urls else {}))
     else:
+        if not (detach or verdict.exit_code) and any(group.has_own_network for group in job.task_groups):
+            from daemon.cli.ports import port_lines
+
+            session.console.progress(port_lines(session, job))
         session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code
 

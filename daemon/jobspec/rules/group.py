@@ -285,6 +285,11 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
     report.need(not port.loopback or alias in ("", "default"), "loopback", "loopback excludes a host_network")
     good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
     report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')
+    if port.all_addresses:
+        report.need(
+            network.is_own, "all_addresses", 'all_addresses requires mode = "bridge", or a CNI network'
+        )
+        report.need(not port.loopback, "all_addresses", "all_addresses excludes loopback")
     if port.protocol:
         report.need(port.protocol in ("tcp", "udp"), "protocol", 'the protocol must be "tcp" or "udp"')
         report.need(network.mode == "bridge", "protocol", 'protocol requires mode = "bridge"')

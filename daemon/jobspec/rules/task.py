@@ -197,6 +197,7 @@ def _check_mounts(task: Task, group: TaskGroup, report: Report) -> None:
             )
             inner.need(mount.propagation_mode in ("", "private"), "propagation_mode", message)
         one_of(inner, "propagation_mode", mount.propagation_mode or "private", _PROPAGATION)
+        one_of(inner, "selinux_label", mount.selinux_label or "z", ("z", "Z"))
 
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")

@@ -234,6 +234,8 @@ PORT = job_block("port", Port, DESTRUCTIVE, "A port of the node. Tasks get its n
     Key("host_network", "The name of a `host_network` in the agent's configuration, whose address the port uses.",
         ALLOWED, default="the node's address"),
     Key("loopback", "Use the address 127.0.0.1, which only the node's own programs reach.", ALLOWED, own=True),
+    Key("all_addresses", "Map the port at all addresses of the node, also at public ones.",
+        Refused("ports at all addresses"), own=True),
     Key("protocol", "Map the port only for `tcp` or for `udp`, with the mode `bridge`.",
         ALLOWED, default="both", own=True),
     label="label",
@@ -453,6 +455,8 @@ VOLUME_MOUNT = job_block("volume_mount", VolumeMount, DESTRUCTIVE, "Mounts a vol
     Key("destination", "The path inside the task.", ALLOWED),
     Key("read_only", "Mount it read-only.", ALLOWED),
     Key("populate", "Fill an empty volume with what the container's image has at `destination`.", ALLOWED, own=True),
+    Key("selinux_label", "Let the engine relabel the volume: `z` for all containers, or `Z` for only this one.",
+        Refused("SELinux labels"), default="`z` for a volume that encamp has created"),
     Key("propagation_mode", "How later mounts propagate: `private`, `host-to-task` or `bidirectional`.", LIMITED),
     match=("destination",),
 )

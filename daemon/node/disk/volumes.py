@@ -36,6 +36,10 @@ _PROPAGATION = {
 }
 
 
+class CreatedVolume(HostVolume, frozen=True, kw_only=True):
+    """A directory that encamp has created, so that nothing else depends on its labels."""
+
+
 def volume_mounts(
     task: Task,
     group: TaskGroup,
@@ -104,6 +108,7 @@ def _mount(
         flags=tuple(each for each in request.mount_flags if each in MOUNT_FLAGS and each not in ("ro", "rw")),
         propagation=propagation,
         populate=mount.populate,
+        selinux_label=mount.selinux_label or ("z" if isinstance(volume, CreatedVolume) else ""),
     )
 
 

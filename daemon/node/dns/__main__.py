@@ -27,10 +27,11 @@ from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
 from daemon.node.dns.snapshot import Snapshot, resume
 from daemon.node.identity import Identity
+from daemon.node.network.programs import has_link
 from plugins.helpers.pings import answer_pings
 from plugins.syscalls import forbid_new_privileges
 
-#: without a query for one of its names for this long, it exits: it cannot know whether any task is left.
+#: without a bridge, and without a query for one of its names for this long, it exits: probably no task is left.
 _IDLE_S = 3600.0
 _POLL_S = 2.0
 _SEND_S = 10.0
@@ -114,7 +115,7 @@ async def _serve(path: str, control: socket.socket, fds: Sequence[int]) -> None:
             is_asked.clear()
             if _hand_over(control.accept()[0], fds, data):
                 break
-        if names.is_used.is_set():
+        if names.is_used.is_set() or has_link(names.bridge):
             names.is_used.clear()
             used_s = loop.time()
     await names.close()

@@ -91,8 +91,10 @@ class Responder:
         self._datagrams = Scope("dns datagrams")
         #: by address and port.
         self.listeners: dict[tuple[str, int], Listener] = {}
-        #: set when a name of ours or an alias is asked for.
+        #: set when a name of ours or an alias is asked for, or a task gets no other name server.
         self.is_used = asyncio.Event()
+        #: the interface that exists as long as there are such tasks.
+        self.bridge = ""
         self._building = asyncio.Lock()
         self._busy: Counter[str] = Counter()
         self._is_loaded = False
@@ -112,6 +114,8 @@ class Responder:
         if (bridge := networks.bridge) is not None:
             how = Port(bridge.network, forwards=True, substitutes=substitutes(host_ip, bridge.gateway))
             networks.lead_dns_to(self.listen(bridge.gateway, port, how, "ports.dns"))
+            networks.on_dns_client = self.is_used.set
+            self.bridge = bridge.name
 
     def listen(self, address: str, port: int, how: Port, setting: str, *, must_exist: bool = False) -> int:
         """Returns the port; 0: it cannot be used, which is only logged, with the setting that changes it."""

@@ -42,6 +42,7 @@ class Snapshot(Wire, frozen=True, kw_only=True):
     #: None: names below `consul.` are not ours.
     consul: LocalAgent | None = None
     consul_namespaces: tuple[str, ...] = ()
+    bridge: str = ""
 
 
 def take(names: Responder, lookup: Lookup, aliases: Aliases) -> tuple[Snapshot, tuple[int, ...]]:
@@ -53,6 +54,7 @@ def take(names: Responder, lookup: Lookup, aliases: Aliases) -> tuple[Snapshot, 
         aliases=aliases.of_jobs(),
         consul=consul.agent if consul else None,
         consul_namespaces=consul.namespaces if consul else (),
+        bridge=names.bridge,
     )
     return snapshot, tuple(sock.fileno() for each in listeners for sock in (each.tcp, each.udp))
 
@@ -61,6 +63,7 @@ def resume(
     snapshot: Snapshot, fds: Sequence[int], names: Responder, lookup: Lookup, aliases: Aliases
 ) -> None:
     """Let a new name server answer as the one of the snapshot did. It then owns the descriptors."""
+    names.bridge = snapshot.bridge
     lookup.adopt(snapshot.known)
     aliases.inherited = snapshot.aliases
     if snapshot.consul is not None:

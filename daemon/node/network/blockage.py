@@ -1,4 +1,4 @@
-"""Finds a setting of the machine that keeps all other machines from the mapped ports. Blocking; run in a thread.
+"""Finds a setting of the machine that blocks the mapped ports, or the name server. Blocking; run in a thread.
 
 Checks do not notice that, because their packets are not forwarded. The settings are the operator's, so they stay.
 """
@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from daemon.node.network import programs
+from daemon.node.network.plan import Bridge
 
 _MAY_ACCEPT = re.compile(r"\b(accept|jump|goto|vmap|queue)\b")
+_DROPS_ALL = re.compile(r"(?m)policy drop|^\s*(counter )?(log .*)?(drop|reject)\b")
 _ONLY_KNOWN_CONNECTIONS = re.compile(r"ct state (?!.*(\bnew\b|!=))")
 
 
@@ -28,4 +31,22 @@ def why_blocked() -> str:
         rules = programs.run("nft", "list", "chain", *name).splitlines()
         if not any(_MAY_ACCEPT.search(rule) and not _ONLY_KNOWN_CONNECTIONS.search(rule) for rule in rules):
             return f"the nftables chain `{' '.join(name)}` drops them; `encamp help networks` has the rules to add"
+    return ""
+
+
+def dns_blocker(bridge: Bridge) -> str:
+    """The operator's own nftables chain that seems to drop the DNS queries of allocations, or ""."""
+    exceptions = (f'"{bridge.name}"', bridge.subnet, "status dnat", "172.16.0.0/12")
+    with suppress(programs.NetworkProblem):
+        for item in json.loads(programs.run("nft", "--json", "list", "chains"))["nftables"]:
+            chain = item.get("chain", {})
+            if chain.get("hook") != "input" or chain["family"] not in ("ip", "inet"):
+                continue
+            name = chain["family"], chain["table"], chain["name"]
+            # the agent adds its rule to iptables, and firewalld has one like it
+            if name == ("ip", "filter", "INPUT") or chain["table"] == "firewalld":
+                continue
+            rules = programs.run("nft", "--stateless", "list", "chain", *name)
+            if _DROPS_ALL.search(rules) and not any(each in rules for each in exceptions):
+                return " ".join(name)
     return ""

@@ -31,6 +31,7 @@ from daemon.node.network import programs
 from daemon.node.network.links import is_namespace
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE, mappings
+from daemon.node.network.plan import Mapping as PortMapping
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from plugins.private import private_directory, replace_private_file
 
@@ -174,6 +175,21 @@ class CniNetworks:
         total = msgspec.structs.replace(node.node_resources, networks=(*node.node_resources.networks, *found))
         return msgspec.structs.replace(node, node_resources=total) if found else node
 
+    def mapped(self, alloc_id: str) -> tuple[PortMapping, ...] | None:
+        """None if the allocation has no lease."""
+        if (lease := self._leases.get(alloc_id)) is None:
+            return None
+        places = ((each.get("hostIP", ""), each["hostPort"], each["containerPort"]) for each in lease.ports)
+        return (
+            tuple(PortMapping(*place) for place in dict.fromkeys(places)) if _maps_ports(lease.chain) else ()
+        )
+
+    def planned(self, ports: Iterable[AllocatedPort], name: str) -> tuple[PortMapping, ...]:
+        """The mappings of a new allocation in the network of this name."""
+        if name in self._chains and _maps_ports(self._chains[name]):
+            return mappings(ports, everywhere=self._everywhere)
+        return ()
+
     def attach(
         self, alloc_id: str, ports: Iterable[AllocatedPort], name: str, args: dict[str, str] | None = None
     ) -> AllocNetwork:
@@ -266,6 +282,10 @@ class CniNetworks:
                 self.detach(alloc_id)
             except (NetworkProblem, OSError) as error:
                 log.error("network of allocation %s: %s", alloc_id, error)
+
+
+def _maps_ports(chain: Chain) -> bool:
+    return any((plugin.get("capabilities") or {}).get("portMappings") for plugin in chain.plugins)
 
 
 def _mapped(ports: Iterable[AllocatedPort], *, everywhere: bool) -> Iterator[dict[str, Any]]:

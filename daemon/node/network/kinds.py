@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from daemon.aio.batches import Batches
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import Node
+from daemon.model.node import PRIVATE_PORTS, Node
 from daemon.model.resources import AllocatedPort, Network
 from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
+from daemon.node.network.conflicts import PortConflicts
 from daemon.node.network.networks import AllocNetwork, Networks
-from daemon.node.network.plan import Bridge, Membership
+from daemon.node.network.plan import Bridge, Mapping, Membership
 from daemon.node.network.programs import NetworkProblem
 
 #: the first allocation of a batch waits for the last one, some 5 ms for each.
@@ -31,8 +32,19 @@ class AllNetworks:
     """
 
     def __init__(self, config: NodeConfig) -> None:
-        state, everywhere = config.state_path, not config.client.host_networks
-        self._bridge = Networks(Bridge.of(config.client), state / "networks", everywhere=everywhere)
+        state, client = config.state_path, config.client
+        everywhere = self._everywhere = client.bind_wildcard_default_host_network and not client.host_networks
+        self._bridge = Networks(
+            Bridge.of(client),
+            state / "networks",
+            everywhere=everywhere,
+            is_loopback_node=client.network_interface == "lo" and not client.host_networks,
+        )
+        self._conflicts = PortConflicts(state / "port-conflicts.json")
+        #: the jobs of the allocations that have a network.
+        self._jobs: dict[str, str] = {}
+        #: called for each allocation that relies on the node's name server.
+        self.on_dns_client: Callable[[], None] = lambda: None
         self._cni = CniNetworks(
             state / "cni-networks",
             config_dir=Path(config.client.cni_config_dir),
@@ -49,9 +61,12 @@ class AllNetworks:
         """Find out what this machine can do. Raises: OSError."""
         self._bridge.open()
         self._cni.open()
+        self._conflicts.load()
 
     def advertise(self, node: Node) -> Node:
         """The node's record, with all networks."""
+        if not self._everywhere:
+            node = replace(node, attributes=node.attributes | {PRIVATE_PORTS: "true"})
         return self._cni.advertise(self._bridge.advertise(node))
 
     async def attach(
@@ -62,12 +77,16 @@ class AllNetworks:
             port.label: port for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
         }
         ports = [
-            replace(port, loopback=asked.loopback, protocol=asked.protocol)
+            replace(port, loopback=asked.loopback, protocol=asked.protocol, all_addresses=asked.all_addresses)
             if (asked := wanted.get(port.label))
             else port
             for port in alloc.allocated_resources.shared.ports
         ]
         kind, _, name = group.networks[0].mode.partition("/")
+        owner = f"{job.namespace}/{job.id}/{job.create_index}"
+        planned = self._cni.planned(ports, name) if kind == "cni" else self._bridge.planned(ports)
+        warnings = await self._check_ports(alloc.id, owner, planned)
+        self._jobs[alloc.id] = owner
         if kind == "cni":
             cni_args = arguments(job, group, texts())
             network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
@@ -81,7 +100,29 @@ class AllNetworks:
                 "give its plugins a range" if kind == "cni" else "set bridge_network_subnet_ipv6 on the node"
             )
             raise NetworkProblem(f'it has no IPv6 address, which address_mode = "alloc_ipv6" needs; {advice}')
-        return network
+        if network.is_only_name_server:
+            self.on_dns_client()
+        return replace(network, warnings=tuple(warnings))
+
+    def _mapped(self, alloc_id: str) -> tuple[Mapping, ...] | None:
+        return self._bridge.mapped(alloc_id) or self._cni.mapped(alloc_id)
+
+    def mapped(self) -> list[Mapping]:
+        """The ports of all allocations."""
+        return [each for alloc_id in self._jobs for each in self._mapped(alloc_id) or ()]
+
+    async def _check_ports(self, alloc_id: str, job: str, planned: Sequence[Mapping] = ()) -> list[str]:
+        """Returns warnings. Raises: NetworkProblem, only for `planned` ports of an allocation that has none yet."""
+        deployed = self._mapped(alloc_id)
+        if not (deployed or planned):
+            return []
+        return await asyncio.to_thread(
+            self._conflicts.check,
+            job,
+            deployed or planned,
+            is_deployed=bool(deployed),
+            has_ipv6=bool(self._bridge.bridge.subnet_ipv6),
+        )
 
     def _attach_all(
         self, wanted: Sequence[tuple[str, Collection[AllocatedPort], Membership]]
@@ -105,6 +146,9 @@ class AllNetworks:
 
     async def detach(self, alloc_id: str) -> None:
         """Remove the network of an allocation. Raises: NetworkProblem, OSError."""
+        if job := self._jobs.pop(alloc_id, ""):
+            # a program that has started meanwhile must not keep its replacement from the port
+            await self._check_ports(alloc_id, job)
         await self._detaching.do(alloc_id)
         await asyncio.to_thread(self._cni.detach, alloc_id)
         self.on_cni(alloc_id, None)

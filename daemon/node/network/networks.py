@@ -19,12 +19,14 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.model.addresses import CONTAINER_BRIDGES, is_loopback
 from daemon.model.node import BRIDGE_BLOCKED, Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.node.network import links, programs
-from daemon.node.network.blockage import why_blocked
+from daemon.node.network.blockage import dns_blocker, why_blocked
 from daemon.node.network.firewall import forwarding, no_forwarding
 from daemon.node.network.plan import (
+    LOCALHOST,
     MARK_MAX,
     Bridge,
     Lease,
@@ -38,9 +40,11 @@ from daemon.node.network.plan import (
     plug,
     port_name,
 )
+from daemon.node.network.plan import Mapping as PortMapping
 from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
 from daemon.node.network.segments import segment_rules
+from plugins.fingerprint.files import text_of
 from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
@@ -62,6 +66,9 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
     address_ipv6: str = ""
     #: where the node answers for the names of services; "": it does not.
     name_server: str = ""
+    #: tasks can rely on it, so they get no other.
+    is_only_name_server: bool = False
+    warnings: tuple[str, ...] = ()
     #: the node's address on the bridge; "" for a network of CNI plugins.
     gateway: str = ""
     #: the IPv4 gateway that CNI plugins have named, which may be another machine.
@@ -73,8 +80,11 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
 class Networks:
     """Owned by the node's machine."""
 
-    def __init__(self, bridge: Bridge, directory: Path, *, everywhere: bool = True) -> None:
+    def __init__(
+        self, bridge: Bridge, directory: Path, *, everywhere: bool = True, is_loopback_node: bool = False
+    ) -> None:
         """`everywhere`: mapped ports answer at all addresses of the node, not only at their own."""
+        self._is_loopback_node = is_loopback_node
         self.bridge = bridge
         #: why allocations cannot have networks of their own here; "": they can.
         self.problem = "the agent has not checked yet"
@@ -82,6 +92,8 @@ class Networks:
         self.dns_port = 0
         #: why other machines cannot reach the mapped ports, as of the last repair.
         self.blockage = ""
+        #: see `dns_blocker`; None: not known yet.
+        self._dns_blocker: str | None = None
         self._directory = directory
         self._everywhere = everywhere
         self._leases: dict[str, Lease] = {}
@@ -181,6 +193,9 @@ class Networks:
             # first, so that no member is ever connected without its rules
             self._isolate(leases)
             self._make_bridge()
+            if self.dns_port and self._dns_blocker is None:
+                self._dns_blocker = dns_blocker(self.bridge)
+            is_dns_open = bool(self.dns_port) and not self._dns_blocker
             new = [
                 each
                 for each in leases
@@ -199,6 +214,7 @@ class Networks:
                 directory=str(self._directory / lease.alloc_id),
                 address_ipv6=self.bridge.ipv6_of(lease.address),
                 name_server=self.bridge.gateway if self.dns_port else "",
+                is_only_name_server=is_dns_open,
                 gateway=self.bridge.gateway,
             )
             for lease in leases
@@ -231,7 +247,7 @@ class Networks:
                 )
             if port.ignore_collision:
                 self._check_free(port)
-        mapped = mappings(ports, everywhere=self._everywhere)
+        mapped = self.planned(ports)
         lease = Lease(
             alloc_id=alloc_id, address=address, mappings=mapped, bridge=self.bridge, membership=membership
         )
@@ -240,10 +256,25 @@ class Networks:
         self._last = self._last if kept else address
         return lease
 
+    def planned(self, ports: Collection[AllocatedPort]) -> tuple[PortMapping, ...]:
+        """The mappings of a new allocation."""
+        # other allocations are told the bridge's address in place of a node's loopback address
+        for_bridge = [
+            msgspec.structs.replace(port, host_ip=self.bridge.gateway)
+            for port in ports
+            if self._is_loopback_node and is_loopback(port.host_ip) and not port.loopback
+        ]
+        return tuple(dict.fromkeys(mappings([*ports, *for_bridge], everywhere=self._everywhere)))
+
+    def mapped(self, alloc_id: str) -> tuple[PortMapping, ...] | None:
+        """None if the allocation has no lease."""
+        lease = self._leases.get(alloc_id)
+        return lease.mappings if lease is not None else None
+
     def _follow_addresses(self, lease: Lease, ports: Collection[AllocatedPort]) -> None:
         """Ports that are mapped at one address of the node move with it."""
-        addresses = {port.host_ip for port in ports}
-        if addresses and any(each.host_ip and each.host_ip not in addresses for each in lease.mappings):
+        addresses = {"", self.bridge.gateway, *LOCALHOST, *(port.host_ip for port in ports)}
+        if ports and any(each.host_ip not in addresses for each in lease.mappings):
             self._store(msgspec.structs.replace(lease, mappings=mappings(ports, everywhere=False)))
             self._shown = set()
 
@@ -323,7 +354,7 @@ class Networks:
         # the node reaches mapped ports at 127.0.0.1, too
         _switch_on(settings / "conf" / self.bridge.name / "route_localnet")
         if self.bridge.subnet_ipv6:
-            _switch_on(Path("/proc/sys/net/ipv6/conf/all/forwarding"))
+            _forward_ipv6(self.bridge)
         programs.change_filter_rules(self.bridge, forwarding)
 
     def _clear(self) -> None:
@@ -334,6 +365,7 @@ class Networks:
         with suppress(NetworkProblem):
             programs.nft(segment_rules(self.bridge, ()))
         self._shown = set()
+        self._dns_blocker = None
         programs.change_filter_rules(self.bridge, no_forwarding)
 
     def _show(self) -> None:
@@ -385,6 +417,7 @@ class Networks:
                     )
                 self._replace()
                 self._rules = programs.rules(self.bridge)
+            self._dns_blocker = None
         # some builds of nft have no JSON
         with suppress(NetworkProblem):
             self.blockage = why_blocked()
@@ -413,6 +446,19 @@ class Networks:
         if self._claim is not None:
             self._claim.close()
             self._claim = None
+
+
+def _forward_ipv6(bridge: Bridge) -> None:
+    """A router ignores router advertisements by default, so the machine would lose the route that it has from them."""
+    settings = Path("/proc/sys/net/ipv6/conf")
+    if (settings / "all/forwarding").read_text().strip() != "0":
+        return
+    for _, name in socket.if_nameindex():
+        accepts = settings / name / "accept_ra"
+        # a container must not become the machine's router
+        if name != bridge.name and not name.startswith(CONTAINER_BRIDGES) and text_of(accepts).strip() == "1":
+            accepts.write_text("2")
+    (settings / "all/forwarding").write_text("1")
 
 
 def _switch_on(setting: Path) -> None:

@@ -17,6 +17,8 @@ from collections.abc import Collection, Iterable, Iterator
 import msgspec
 
 from daemon.config.settings import ClientSettings
+from daemon.model.alloc import Allocation
+from daemon.model.job import TaskGroup
 from daemon.model.resources import AllocatedPort
 
 #: the interface of an allocation inside its own network.
@@ -26,6 +28,9 @@ MARK_MAX = 250
 #: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
 _SPECIFIC = 8
 PROTOCOLS = ("tcp", "udp")
+#: `localhost`, and the machine's own name on Debian. Other loopback addresses belong to local services, such as the
+#: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
+LOCALHOST = ("127.0.0.1", "127.0.1.1")
 _DEFAULT = ClientSettings()
 
 
@@ -114,13 +119,32 @@ def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mappi
     """How the ports of an allocation are mapped. `everywhere`: at all addresses of the node."""
     return tuple(
         Mapping(
-            "" if (everywhere and not port.loopback) or port.host_ip in ("0.0.0.0", "::") else port.host_ip,
+            _address_of(port, everywhere=everywhere),
             port.value,
             port.to if port.to > 0 else port.value,
             (port.protocol,) if port.protocol else PROTOCOLS,
         )
         for port in ports
     )
+
+
+def _address_of(port: AllocatedPort, *, everywhere: bool) -> str:
+    if port.loopback:
+        return LOCALHOST[0]
+    is_wildcard = everywhere or port.all_addresses or port.host_ip in ("0.0.0.0", "::")
+    return "" if is_wildcard else port.host_ip
+
+
+def published(alloc: Allocation, group: TaskGroup) -> tuple[Mapping, ...]:
+    """The ports that container engines map for an allocation without a network of its own."""
+    if group.has_own_network:
+        return ()
+    labels = []
+    for task in group.tasks:
+        if task.config.get("network_mode") != "host" and isinstance(task.config.get("ports"), list | tuple):
+            labels += task.config["ports"]
+    ports = alloc.allocated_resources.shared.ports
+    return mappings((port for port in ports if port.label in labels), everywhere=False)
 
 
 def free_address(bridge: Bridge, taken: Collection[str], last: str) -> str:

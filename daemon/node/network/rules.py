@@ -12,12 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from daemon.node.network.plan import PROTOCOLS, Bridge, Lease
+from daemon.node.network.plan import LOCALHOST, PROTOCOLS, Bridge, Lease
 
 _LOOPBACK = "127.0.0.0/8"
-#: `localhost`, and the machine's own name on Debian. Other loopback addresses belong to local services, such as the
-#: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
-_LOCALHOST = "{ 127.0.0.1, 127.0.1.1 }"
+_LOCALHOST = f"{{ {', '.join(LOCALHOST)} }}"
 
 
 def ruleset(bridge: Bridge, leases: Sequence[Lease], dns_port: int = 0) -> str:

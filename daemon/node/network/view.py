@@ -71,6 +71,9 @@ def task_network(
     except ValueError as error:
         raise DriverError(str(error)) from None
     own, usual = _filled(wanted.dns or DNSConfig(), texts), inherited(_resolver(), network.name_server)
+    if network.is_only_name_server:
+        # musl asks all servers at once, and takes the first denial
+        usual = msgspec.structs.replace(usual, servers=(network.name_server,))
     if wanted.aliases or wanted.segments:
         # as in Docker: a search domain must not get the chance to answer for `db`
         usual = msgspec.structs.replace(usual, options=(*usual.options, "ndots:0"))

@@ -358,6 +358,9 @@ class AllocRunner:
         try:
             if network := await self._setup.prepare(self.placed, again=again):
                 self.placed = self.placed.connected(network)
+                for text in network.warnings:
+                    event = task_events.note(EventType.TASK_SETUP, self._deps.now_ns(), text)
+                    self.post(i.ForTask(task=self.placed.group.tasks[0].name, input=i.Note(event=event)))
         except (OSError, LookupError, NetworkProblem) as error:
             message = explain(error, self.layout)
             if again:

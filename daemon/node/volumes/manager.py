@@ -47,6 +47,7 @@ from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.volume import (
     DELETING,
+    MKDIR,
     READY,
     RESTORE,
     DynamicVolume,
@@ -57,6 +58,7 @@ from daemon.model.volume import (
     settled,
     source_of,
 )
+from daemon.node.disk.volumes import CreatedVolume
 from daemon.node.store import NodeStore
 from daemon.node.volumes.pause import Pause
 from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
@@ -185,8 +187,9 @@ class VolumeManager:
             async with volume.lock:
                 pass
             name = volume.record.name
+            kind = CreatedVolume if volume.record.plugin_id == MKDIR else HostVolume
             try:
-                found[name] = HostVolume(name=name, path=await self._usable_path(volume))
+                found[name] = kind(name=name, path=await self._usable_path(volume))
             except Conflict as error:
                 raise DriverError(error.message, recoverable=True) from None
             if volume.record.is_unfilled and not (volume.outcome and volume.outcome.is_filled):

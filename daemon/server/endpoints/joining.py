@@ -14,11 +14,13 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Role, refuse
+from daemon.config.generated import WILDCARD
 from daemon.model import join_token as tokens
 from daemon.model.armor import armor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
+from daemon.model.resources import Port
 from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.keys import Kind, key_text
@@ -114,6 +116,7 @@ class JoinEndpoints:
             feature_level=state.feature_level,
             wall_ns=0,
             ingress=token.ingress,
+            settings={WILDCARD: False} if WILDCARD in config.inherited else {},
             servers=tuple(api.ServerPortList(server=each) for each in state.servers()),
         )
         if token.role == "server":
@@ -127,6 +130,13 @@ class JoinEndpoints:
                 not_copied=config.not_inherited,
             )
         return replace(offer, wall_ns=self._context.clock.wall_ns())
+
+    @handles(api.FEATURES)
+    async def features(self, request: api.Query, call: Call) -> api.Features:
+        """Its nodes have inherited this server's setting, or an operator has given it to all."""
+        state = self._context.state
+        is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
+        return api.Features(index=state.index, has_private_ports=is_private)
 
     @handles(api.JOIN_REDEEM)
     async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.node import MOVED_ADDRESSES, Node
+from daemon.model.node import MOVED_ADDRESSES, PRIVATE_PORTS, Node
 from daemon.state.apply.draft import Draft
 
 #: the feature level from which on all servers do this.
@@ -20,7 +20,7 @@ def follow_addresses(draft: Draft, node: Node) -> None:
     offered.update(address for each in resources.host_networks.values() for address in each.addresses)
     moved = {old: new for old, _, new in pairs if new in offered}
     for alloc in list(draft.tables.allocs.by_node(node.id)):
-        if resources.host_networks and _is_mapped_by_cni(draft, alloc):
+        if (resources.host_networks or PRIVATE_PORTS in node.attributes) and _is_mapped_by_cni(draft, alloc):
             continue
         # a lost one may still be revived
         if not alloc.terminal or alloc.is_lost_without_replacement:

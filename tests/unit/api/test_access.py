@@ -287,6 +287,7 @@ Server.Status                       -
 Service.Delete                      delete-service-registration  operator
 Service.Get                         read-services                operator reader http
 Service.List                        read-services                operator reader http
+Status.Features                     status:read                  operator reader http
 Status.Leader                       status:read                  operator reader http
 Status.Members                      node:read                    operator reader
 System.GarbageCollect               cluster:manage               operator

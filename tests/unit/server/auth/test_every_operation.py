@@ -21,7 +21,7 @@ from tests.support.requests import least_answer
 LEAST = {
     "nothing": """Event.Subscribe Search.FuzzySearch Search.PrefixSearch
         ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
-        ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream
+        ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Features Status.Leader View.Stream
         Namespace.GetNamespace Namespace.ListNamespaces NodePool.List
         Quota.GetQuotaSpec Quota.GetQuotaUsage Quota.ListQuotaSpecs Quota.ListQuotaUsages
         ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig

@@ -1,0 +1,55 @@
+"""Says where the mapped ports of a job are, in a cluster that does not map them at all addresses."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.autopilot import FEATURES, Features
+from daemon.cli.session import Session
+from daemon.model.addresses import host_port
+from daemon.model.errors import UNKNOWN_METHOD, EncampError
+from daemon.model.job import Job
+
+_LISTED_MAX = 3
+
+
+def features(session: Session) -> Features:
+    """The defaults, if the servers are older than this call."""
+    try:
+        return session.call(FEATURES)
+    except EncampError as error:
+        if not error.message.startswith(UNKNOWN_METHOD):
+            raise
+    return Features()
+
+
+def port_lines(session: Session, job: Job) -> list[str]:
+    """Nothing if the caller may not read its allocations."""
+    declared = {
+        (group.name, port.label): port
+        for group in job.task_groups
+        if group.has_own_network
+        for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
+    }
+    places: dict[tuple[str, str], list[str]] = {}
+    with suppress(EncampError):
+        if not (declared and features(session).has_private_ports):
+            return []
+        for alloc in session.call(ALLOC_LIST, job=job.id, namespace=job.namespace).allocations:
+            for port in alloc.allocated_resources.shared.ports:
+                key = alloc.task_group, port.label
+                if key in declared and not alloc.terminal:
+                    places.setdefault(key, []).append(host_port(port.host_ip, port.value))
+    lines = []
+    for (group, label), found in sorted(places.items()):
+        listed = ", ".join(sorted(found)[:_LISTED_MAX])
+        if len(found) > _LISTED_MAX:
+            listed += f" and {len(found) - _LISTED_MAX} more"
+        reach = (
+            "and at all other addresses"
+            if declared[group, label].all_addresses
+            else "and at no other address"
+        )
+        lines.append(f"Port {label} of {group}: at {listed}, {reach}")
+    return lines

@@ -1,0 +1,117 @@
+"""From facts about a machine to what its operator should change. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import ip_interface
+
+from daemon.api.diagnosis import HostNote
+from daemon.config.settings import AgentConfig
+from daemon.model.addresses import is_loopback, is_public
+from daemon.node.host.firewalls import Firewalld, Traffic, Ufw
+from daemon.template.sources import Interface
+from plugins.cgroups.detect import ENABLE_MEMORY
+
+
+@dataclass(frozen=True)
+class Host:
+    """The facts."""
+
+    interfaces: Sequence[Interface]
+    #: the one with the advertised address; None if the machine has lost that.
+    own: Interface | None
+    firewall: Ufw | Firewalld | None = None
+    #: the nftables chain that keeps allocations from the agent's name server, or "".
+    dns_blocker: str = ""
+    lacks_memory_cgroup: bool = False
+    enforces_selinux: bool = False
+
+
+def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
+    if host.own is not None:
+        yield from _address(host, host.own)
+        if host.firewall is not None:
+            yield from _firewall(host, host.own, host.firewall, config)
+    if not config.client.enabled:
+        return
+    if host.dns_blocker:
+        rule = f"iifname {config.client.bridge_network_name} ct status dnat accept"
+        yield HostNote(
+            text=f"the nftables chain `{host.dns_blocker}` keeps bridged tasks from resolving services",
+            advice="Add this rule, also to the file of your rules, and restart those tasks:",
+            commands=(f"nft insert rule {host.dns_blocker} {rule}",),
+        )
+    if host.lacks_memory_cgroup:
+        yield HostNote(
+            text="the memory cgroup is off, so exec and java cannot run, and containers get no memory limit",
+            advice=f"To turn it on, {ENABLE_MEMORY}.",
+        )
+    if host.enforces_selinux:
+        yield HostNote(
+            text="SELinux is enforcing, and encamp labels only the directories that it has created",
+            advice='For any other that containers mount, set `selinux_label = "z"` in the job\'s `volume_mount`, or '
+            "run `chcon -R -t container_file_t DIR`.",
+        )
+
+
+def _address(host: Host, own: Interface) -> Iterator[HostNote]:
+    private = [each.address for each in host.interfaces if each.is_shared and not is_public(each.address)]
+    if is_public(own.address) and private:
+        yield HostNote(
+            text=f"the public address {own.address} is advertised, although there is a private one, {private[0]}",
+            advice="`encamp help hosts` shows how to keep a cluster in a private network.",
+        )
+
+
+def _firewall(
+    host: Host, own: Interface, firewall: Ufw | Firewalld, config: AgentConfig
+) -> Iterator[HostNote]:
+    client = config.client
+    bridge = Traffic(client.bridge_network_name, client.max_dynamic_port, client.bridge_network_subnet)
+
+    def is_closed(traffic: Traffic) -> bool:
+        return not any(rule.admits(traffic) for rule in firewall.rules)
+
+    subnet = _private_subnet(own)
+    ports = [config.ports.rpc, config.ports.serf, config.ports.raft] if config.server.enabled else []
+    if client.enabled:
+        ports += [client.min_dynamic_port, client.max_dynamic_port]
+    if not is_loopback(own.address) and any(is_closed(Traffic(own.device, port, subnet)) for port in ports):
+        yield HostNote(
+            text=f"{firewall.name} keeps the cluster's other machines out",
+            advice="If you trust that network, run:" if subnet else "With the ADDRESS of each of them, run:",
+            commands=tuple(firewall.open_sources(own.device, subnet or "ADDRESS")),
+        )
+    if client.enabled and is_closed(bridge):
+        yield HostNote(
+            text=f"{firewall.name} blocks connections of bridged tasks, such as those to their own machine",
+            advice="Run:",
+            commands=tuple(firewall.open_interface(bridge.interface)),
+        )
+    uplink = next((each.device for each in host.interfaces if each.is_default), own.device)
+    closed = [
+        port for port in _public_ports(config) if is_closed(Traffic(uplink, port, is_from_everybody=True))
+    ]
+    if closed:
+        yield HostNote(
+            text=f"{firewall.name} keeps the clients of routes or of the API out",
+            advice="Run:",
+            commands=tuple(firewall.open_ports(uplink, closed)),
+        )
+
+
+def _private_subnet(own: Interface) -> str:
+    """ "" if strangers share it, or if the address says nothing about those of the other machines."""
+    if is_public(own.address) or own.prefix is None:
+        return ""
+    subnet = ip_interface(f"{own.address}/{own.prefix}").network
+    return str(subnet) if subnet.num_addresses > 1 else ""
+
+
+def _public_ports(config: AgentConfig) -> list[int]:
+    ingress = config.client.ingress
+    ports = [ingress.http_port, ingress.https_port] if config.client.enabled and ingress.enabled else []
+    if config.acl.enabled and config.tls.auto and is_public(config.http.address):
+        ports.append(config.ports.http)
+    return ports

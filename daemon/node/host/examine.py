@@ -1,0 +1,52 @@
+"""Gathers the facts about this machine. Blocking. What needs root is left out without it."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from daemon.api.diagnosis import HostNote
+from daemon.config.interfaces import machine_interfaces
+from daemon.config.settings import AgentConfig
+from daemon.node.host.advice import Host, notes
+from daemon.node.host.firewalls import Firewalld, Ufw
+from daemon.node.network import programs
+from daemon.node.network.blockage import dns_blocker
+from daemon.node.network.plan import Bridge
+from plugins.cgroups.detect import find_machine
+from plugins.fingerprint.files import text_of
+
+
+def examine(config: AgentConfig, address: str) -> list[HostNote]:
+    """`address`: the one that the machine advertises."""
+    bridge = Bridge.of(config.client)
+    interfaces = [each for each in machine_interfaces() if each.name != bridge.name]
+    cgroups = find_machine()
+    host = Host(
+        interfaces,
+        own=next((each for each in interfaces if each.address == address), None),
+        firewall=_firewall([bridge.name, *(each.device for each in interfaces)]),
+        dns_blocker=dns_blocker(bridge) if config.client.serve_dns else "",
+        lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
+        enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
+    )
+    return list(notes(host, config))
+
+
+def _firewall(interfaces: list[str]) -> Ufw | Firewalld | None:
+    rules = programs.filter_rules("ip") + programs.filter_rules("ip6")
+    if ufw := Ufw.read(rules):
+        return ufw
+    with suppress(programs.NetworkProblem):
+        if "-N INPUT_ZONES" not in rules:
+            rules = programs.run("nft", "--stateless", "--terse", "list", "table", "inet", "firewalld")
+        return Firewalld.read(*_zones(rules), interfaces)
+    return None
+
+
+@lru_cache(maxsize=1)
+def _zones(_rules: str) -> tuple[str, str]:
+    """`firewall-cmd` is slow, so it runs only when the kernel's rules have changed. Raises: NetworkProblem."""
+    listed = programs.run("firewall-cmd", "--list-all-zones")
+    return listed, programs.run("firewall-cmd", "--get-default-zone").strip()

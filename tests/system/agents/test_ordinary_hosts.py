@@ -1,0 +1,98 @@
+"""`cluster init`, `join` and `status` on machines with a public address, several on one interface, or only IPv6."""
+
+import sys
+
+import pytest
+
+from tests.support.harness import wait_for
+from tests.support.ingress import APP
+from tests.support.jobs import service
+
+pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(600)]
+NETWORK = """
+network {
+  mode = "bridge"
+  port "db" { static = 5432 }
+  port "mail" {
+    static        = 25
+    to            = 5432
+    all_addresses = true
+  }
+}"""
+
+
+def deploy(machine, count=1):
+    text = service(
+        "db", count=count, command=sys.executable, args=f'["-P", "{APP}", "5432", "1"]', group=NETWORK
+    )
+    return machine.as_root("job", "run", "-", stdin=text)
+
+
+def responds(desk, address, port):
+    words = (
+        "curl",
+        "-gs",
+        "-m",
+        "3",
+        "--noproxy",
+        "*",
+        "-w",
+        "status %{http_code}",
+        f"http://{address}:{port}/",
+    )
+    return "status 200" in desk.shell(*words, code=None)
+
+
+def public(machine):
+    return f"198.51.100.{machine.name[1:]}"
+
+
+def set_addresses(machine, *addresses):
+    machine.shell("ip", "address", "flush", "dev", "eth0", "scope", "global")
+    for address in addresses:
+        machine.shell("ip", "address", "add", *address.split(), "dev", "eth0")
+    machine.shell("ip", "route", "replace", "default", "dev", "eth0")
+
+
+@pytest.mark.parametrize("is_private", [True, False])
+def test_only_declared_ports_are_public_on_all_machines_of_a_cluster_with_advertise(machines, is_private):
+    first, second, _, desk = machines
+    for machine in (first, second, desk):
+        set_addresses(machine, f"{public(machine)}/24", f"{machine.ip}/24")
+    first.set_up("init", "-no-ingress", *(["-advertise", first.ip] if is_private else []))
+    second.set_up("join", first.token(), "-advertise", second.ip)
+    said = deploy(first, count=2)
+    assert (f"at {first.ip}:5432, {second.ip}:5432, and at no other address" in said) == is_private
+    for machine in (first, second):
+        wait_for("the task", lambda machine=machine: responds(desk, machine.ip, 5432))
+        assert responds(desk, public(machine), 25)
+        assert responds(desk, public(machine), 5432) != is_private
+        listed = f"public address {public(machine)}: {'25' if is_private else '25, 5432'}\n"
+        wait_for("the note", lambda listed=listed: listed in first.status(), 30, first.status)
+
+
+def test_machines_with_only_ipv6_form_a_cluster_and_map_ports(machines):
+    first, second, _, desk = machines
+    for number, machine in enumerate((first, second, desk), 1):
+        set_addresses(machine, f"169.254.0.{number}/32", f"2001:db8::{number}/64 nodad")
+    first.set_up("init", "-no-ingress")
+    second.set_up("join", first.token())
+    args = '["-m", "http.server", "-b", "::", "5432"]'
+    first.as_root(
+        "job", "run", "-", stdin=service("db", count=2, command=sys.executable, args=args, group=NETWORK)
+    )
+    wait_for(
+        "both ports", lambda: all(responds(desk, f"[2001:db8::{number}]", 5432) for number in (1, 2)), 90
+    )
+    assert first.shell("cat", "/proc/sys/net/ipv6/conf/eth0/accept_ra") == "2\n"
+
+
+def test_the_advised_rule_opens_an_nftables_firewall_for_dns(machines):
+    first = machines[0]
+    rules = "type filter hook input priority 0; policy drop; iif lo accept;"
+    first.shell("nft", f"table inet own {{ chain input {{ {rules} }}; }}")
+    said = first.set_up("init", "-no-ingress", code=None)
+    (advised,) = [line.strip() for line in said.splitlines() if line.startswith("    nft ")]
+    wait_for("the note", lambda: advised in first.status(), 30, first.status)
+    first.shell(*advised.split())
+    wait_for("its end", lambda: "nftables" not in first.status(), 30, first.status)

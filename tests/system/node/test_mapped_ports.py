@@ -1,0 +1,80 @@
+"""Where a mapped port responds, and whose connections it may take."""
+
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from daemon.model.resources import Network, Port
+from tests.support.nodekit import Server, make_job
+from tests.support.own_network import HERE, ask, needs_networks, run
+from tests.system.node.test_bridge_networks import answers, bridged, echo, machine, node, port, ports
+
+__all__ = ["machine"]
+
+pytestmark = [pytest.mark.root, needs_networks]
+OTHER = "10.98.0.77"
+REFUSED = "ConnectionRefusedError"
+
+
+@pytest.mark.parametrize(
+    ("is_wildcard", "keys", "open_at"),
+    [
+        (True, {}, {HERE, OTHER, "127.0.0.1"}),
+        (True, {"loopback": True}, {"127.0.0.1"}),
+        (False, {}, {HERE}),
+        (False, {"all_addresses": True}, {HERE, OTHER, "127.0.0.1"}),
+    ],
+)
+async def test_the_addresses_of_a_port(data_dir, is_wildcard, keys, open_at):
+    run("ip", "address", "add", f"{OTHER}/24", "dev", "cable0")
+    network = Network(mode="bridge", reserved_ports=(Port(label="db", value=5432, to=8080, **keys),))
+    job = make_job(echo(), networks=(network,))
+    async with node(data_dir, bind_wildcard_default_host_network=is_wildcard) as (server, _):
+        server.place(job, allocated_resources=ports(job, port("db", 5432, 8080)))
+        await answers("hello", min(open_at), 5432)
+        assert {each for each in (HERE, OTHER, "127.0.0.1") if ask(each, 5432) != REFUSED} == open_at
+
+
+def listener(address, kind=socket.SOCK_STREAM):
+    made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind)
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    made.bind((address, 2022))
+    if kind == socket.SOCK_STREAM:
+        made.listen()
+    return made
+
+
+@pytest.mark.parametrize(
+    ("is_wildcard", "address", "kind", "status"),
+    [
+        (True, "0.0.0.0", socket.SOCK_STREAM, "failed"),
+        (True, "127.0.0.1", socket.SOCK_DGRAM, "failed"),
+        (True, "127.0.0.53", socket.SOCK_DGRAM, "running"),
+        (False, "::", socket.SOCK_STREAM, "failed"),
+        (False, "127.0.0.1", socket.SOCK_STREAM, "running"),
+    ],
+)
+async def test_a_new_port_takes_no_connections_of_a_program(data_dir, is_wildcard, address, kind, status):
+    job = bridged(echo())
+    async with node(data_dir, bind_wildcard_default_host_network=is_wildcard) as (server, _):
+        with listener(address, kind):
+            alloc = server.place(job, allocated_resources=ports(job, port("ssh", 2022, 8080)))
+            found = await server.status(alloc, status)
+        assert ("port 2022 is in use: py" in str(found)) == (status == "failed")
+
+
+async def test_a_deployed_port_stays_with_its_job_through_a_drain_and_a_restart(data_dir):
+    job, server = bridged(echo()), Server()
+    resources = ports(job, port("ssh", 2022, 8080))
+    with ExitStack() as stack:
+        async with node(data_dir, server):
+            alloc = server.place(job, allocated_resources=resources)
+            await server.status(alloc, "running")
+            stack.enter_context(listener("0.0.0.0"))
+            server.stop(alloc)
+            await server.status(alloc, "complete")
+        async with node(data_dir, server):
+            found = await server.status(server.place(job, allocated_resources=resources), "running")
+            assert "takes the connections of another program" in str(found)
+            await answers("hello", HERE, 2022)

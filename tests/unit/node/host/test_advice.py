@@ -1,0 +1,84 @@
+"""What a machine is told about its firewall. `make chaos FIREWALL=` follows this advice with the real programs."""
+
+import random
+
+import pytest
+
+from daemon.config.settings import AgentConfig, ClientSettings, IngressNodeSettings
+from daemon.node.host.advice import Host, notes
+from daemon.node.host.firewalls import Firewalld, Ufw
+from daemon.template.sources import Interface
+from tests.support.banks import bank
+
+CONFIG = AgentConfig(client=ClientSettings(enabled=True, ingress=IngressNodeSettings(enabled=True)))
+WAN = Interface(name="wan", address="198.51.100.1", prefix=24, is_default=True)
+LAN = Interface(name="lan", address="10.0.0.1", prefix=24)
+UFW = "-P INPUT DROP\n-A ufw-before-input -j ufw-user-input\n"
+CLUSTER, BRIDGE = "ufw allow in on lan from 10.0.0.0/24", "ufw allow in on encamp"
+WEB = {"ufw allow 80/tcp", "ufw allow 443/tcp"}
+ZONES = """\
+external (active)
+  target: default
+  interfaces: wan
+  sources:
+  services: http ssh
+  ports: 443/udp
+  rich rules:
+\trule family="ipv4" source address="192.0.2.7" service name="ssh" accept
+
+public
+  target: default
+  interfaces:
+
+trusted (active)
+  target: ACCEPT
+  interfaces:
+  sources: 10.0.0.0/24
+"""
+
+
+def commands(firewall, own=LAN):
+    return {command for note in notes(Host([WAN, LAN], own, firewall), CONFIG) for command in note.commands}
+
+
+@pytest.mark.parametrize(
+    ("rule", "mended"),
+    [
+        ("-p tcp -m tcp --dport 22", set()),
+        ("-p udp -m udp --dport 443", set()),
+        ("-s 192.0.2.7/32", set()),
+        ("-s 10.0.0.2/32", {CLUSTER}),
+        ("-i lan -p tcp -m multiport --dports 20000:32000", {CLUSTER}),
+        ("-i encamp", {BRIDGE}),
+        ("-s 172.16.0.0/12", {BRIDGE}),
+        ("-p tcp -m multiport --dports 80,443 -m comment --comment \"\\'dapp_Web\\'\"", WEB),
+    ],
+)
+def test_a_rule_of_ufw_ends_only_its_advice(rule, mended):
+    assert (
+        commands(Ufw.read(f"{UFW}-A ufw-user-input {rule} -j ACCEPT\n")) == {CLUSTER, BRIDGE, *WEB} - mended
+    )
+
+
+def test_nobody_is_advised_to_admit_a_public_subnet():
+    assert "ufw allow in on wan from ADDRESS" in commands(Ufw.read(UFW), WAN)
+
+
+def test_firewalld_is_opened_in_the_zone_of_the_interface():
+    assert commands(Firewalld.read(ZONES, "public", ["wan", "lan", "encamp"])) == {
+        f"firewall-cmd {permanent}{options}"
+        for permanent in ("", "--permanent ")
+        for options in ("--zone=external --add-port=443/tcp", "--zone=trusted --change-interface=encamp")
+    }
+
+
+@pytest.mark.parametrize("seed", bank(range(5), range(5, 500)))
+def test_no_output_of_a_firewall_gives_other_advice_than_an_empty_one(seed):
+    chance = random.Random(seed)
+
+    def damaged(text):
+        return "".join(chance.choice(' \n\t:-/"9²') if chance.random() < 0.03 else each for each in text)
+
+    rules = damaged("-A ufw-user-input -s 10.0.0.0/8 -i lan -p tcp --dports 80,1:9 -j ACCEPT\n" * 9)
+    assert commands(Ufw.read(UFW + rules)) <= {CLUSTER, BRIDGE, *WEB}
+    assert len(commands(Firewalld.read(damaged(ZONES), "public", ["wan", "lan", "encamp"]))) <= 6
