@@ -70,6 +70,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     flags: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep
         these. With any of them, `host_path` is also read-only already if the task shall have it so.
     populate: if the directory is empty, it first gets the files that the task's image has at `task_path`.
+    subpath: only this file or folder below `host_path` is mounted. Only the built-in container drivers get one.
     selinux_label: `z` or `Z`, if an engine that uses SELinux shall relabel it.
     """
 
@@ -80,6 +81,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     flags: tuple[str, ...] = ()
     populate: bool = False
     selinux_label: str = ""
+    subpath: str = ""
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):
@@ -149,6 +151,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
         that isolates its tasks has to add the nodes and the mounts.
     restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
     has_run: for a task with an `image`: this version of the job has run before, so the start is no update.
+    kill_signal, kill_timeout_s: the job's, for an engine that stops its containers by itself.
     resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
         With `docker` and `podman`, that attempt is destroyed only after this start.
     """
@@ -178,6 +181,8 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     restricted: bool = False
     has_run: bool = False
     resumes: TaskHandle | None = None
+    kill_signal: str = ""
+    kill_timeout_s: int = 0
 
     @property
     def network_namespace(self) -> str:

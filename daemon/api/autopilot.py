@@ -28,6 +28,8 @@ class Features(Answer, frozen=True, kw_only=True):
 
     #: mapped ports respond only at their own addresses, unless they have `all_addresses`.
     has_private_ports: bool = False
+    #: the lowest feature level of the servers and of the nodes that are not down; 0: below 5.
+    common_level: int = 0
 
 
 class HealthResponse(Answer, frozen=True, kw_only=True):

@@ -61,6 +61,23 @@ class VolumeExportRequest(VolumeWrite, frozen=True, kw_only=True):
     path: str = ""
 
 
+#: by paths that begin with `data`.
+Digests = Annotated[dict[Text, Annotated[str, Meta(max_length=64)]], Meta(max_length=1000)]
+
+
+class SeedRequest(VolumeWrite, frozen=True, kw_only=True):
+    """Compare a seed with its volume. `wins`: when it is merged, it replaces the files that conflict now."""
+
+    digests: Digests = {}
+    wins: bool = False
+
+
+class SeedResponse(Answer, frozen=True, kw_only=True):
+    """The files that both the seed and a task have changed."""
+
+    conflicts: tuple[str, ...] = ()
+
+
 class ReleaseRequest(Write, frozen=True, kw_only=True):
     """Let a job start without the data in the volume of this name; "": without that in its host paths."""
 
@@ -229,6 +246,9 @@ class NodeVolumeRequest(Query, frozen=True, kw_only=True):
     query: FileQuery = FileQuery()
     path: str = ""
     is_restricted: bool = False
+    #: as in `SeedRequest`.
+    digests: Digests = {}
+    wins: bool = False
 
 
 _OF_NODE = Servers(of=Target("node"))
@@ -264,6 +284,12 @@ VOLUME_EXPORT = Operation(
 VOLUME_IMPORT = Operation(
     "HostVolume.Import", VolumeWrite, Empty, Kind.AT_MOST_ONCE, is_stream=True,
     needs=InNamespace("host-volume-import"), http=None)
+VOLUME_CHECK_SEED = Operation(
+    "HostVolume.CheckSeed", SeedRequest, SeedResponse, Kind.AT_MOST_ONCE,
+    needs=InNamespace("host-volume-create"), http=None)
+CHECK_SEED = Operation(
+    "ClientVolume.CheckSeed", NodeVolumeRequest, SeedResponse, Kind.AT_MOST_ONCE, served_by="node",
+    needs=_OF_NODE, http=None)
 NODE_BEGIN_STEP = Operation("Node.BeginVolumeStep", StepReport, StepGrant, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_REPORT_STEP = Operation("Node.ReportVolumeStep", StepReport, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)
 NODE_ADD_VOLUME = Operation(

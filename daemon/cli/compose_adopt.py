@@ -26,9 +26,9 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.jobs import JOB_DEREGISTER, JOB_PLAN, JOB_REGISTER
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET
 from daemon.cli import user_engine, volume_archives
-from daemon.cli.apply.resources import HostVolume, needed, project_volume
+from daemon.cli.apply.resources import needed, project_volume
 from daemon.cli.commands.volumes import put_host_volume
-from daemon.cli.compose_local import Nodes, provide_images
+from daemon.cli.compose_local import Nodes, provide_images, require_settings
 from daemon.cli.compose_update import deployed
 from daemon.cli.session import Session
 from daemon.cli.text import clean, size
@@ -40,15 +40,16 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
+from daemon.model.seeds import DATA, SEEDED_SUFFIX
 from daemon.model.volume import anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."
-#: one line of the way back: VOLUME, the directory in it, and the original.
+#: one line of the way back: VOLUME, the directory in it, the original, and optionally the entry of that directory.
 _PUT_BACK = """put_back() {
   encamp volume export%s -path "$2" "$1" >"$1.back.tar" && sudo mkdir "$3.new" &&
     sudo tar --xattrs --numeric-owner -xpf "$1.back.tar" -C "$3.new" && rm "$1.back.tar" &&
-    sudo mv "$3" "$3.before-$(date +%%s)" && sudo mv "$3.new" "$3"
+    sudo mv "$3" "$3.before-$(date +%%s)" && sudo mv "$3.new${4-}" "$3"
 }"""
 
 
@@ -57,6 +58,7 @@ class _Container(NamedTuple):
     service: str
     number: int
     is_running: bool
+    is_unhealthy: bool
     #: as `docker update --restart` takes it.
     policy: str
     stop_s: int
@@ -73,11 +75,16 @@ def _containers(project: str) -> Iterator[_Container]:
             service=labels.get(f"{_LABEL}service", ""),
             number=int(labels.get(f"{_LABEL}container-number", 1)),
             is_running=each["State"]["Running"],
+            is_unhealthy=(each["State"].get("Health") or {}).get("Status") == "unhealthy",
             policy=f"{policy['Name'] or 'no'}:{policy['MaximumRetryCount']}".removesuffix(":0"),
             stop_s=max(each["Config"].get("StopTimeout") or 0, 10),
             mounts=each["Mounts"],
             environment=each["Config"].get("Env") or [],
         )
+
+
+def _inside(volume: str) -> str:
+    return DATA if volume.endswith(SEEDED_SUFFIX) else "."
 
 
 class Adoption:
@@ -97,9 +104,9 @@ class Adoption:
         for name, source in needs.sources.items():
             # another adopted project may have brought an external volume
             if (needs.volumes[name] or name not in needs.existing) and (
-                os.path.isdir(source) if "/" in source else source in present
+                os.path.exists(source) if "/" in source else source in present
             ):
-                self._copies[name] = {".": source}
+                self._copies[name] = {_inside(name): source}
             elif source in present:
                 session.console.warn(
                     f'the job uses the existing volume "{name}"; what Compose has written to {source} since that '
@@ -125,6 +132,7 @@ class Adoption:
             )
         self._nodes = Nodes(session, job)
         self._node = next(iter(self._nodes.local), None)
+        require_settings(session, job, needs, self._node)
         self._check_host_paths()
 
     def _in_start_order(self, found: list[_Container]) -> list[_Container]:
@@ -163,10 +171,17 @@ class Adoption:
             elif "/" in source:
                 # it may be on another machine than this command
                 self._copies |= {
-                    name: {".": source} for name, each in self._needs.sources.items() if each == expected
+                    name: {_inside(name): source}
+                    for name, each in self._needs.sources.items()
+                    if each == expected
                 }
 
     def _check_settings(self, container: _Container) -> None:
+        if container.is_running and container.is_unhealthy:
+            raise Conflict(
+                f"the container {container.name} is unhealthy, so the job would never become healthy; correct or "
+                "disable its healthcheck, and run `docker compose up -d` first"
+            )
         group, task = next(
             (group, task) for group in self._job.task_groups if (task := group.task(container.service))
         )
@@ -274,7 +289,7 @@ class Adoption:
     def _create_volumes(self, unused: ExitStack) -> str:
         """Returns the id of their node."""
         session, needs, node_id = self._session, self._needs, self._node.id if self._node else ""
-        own = {name for name, is_own in needs.volumes.items() if is_own}
+        own = {name for name, is_own in needs.volumes.items() if is_own} - {needs.place.volume}
         for name in sorted((self._copies.keys() | own) - needs.existing):
             volume = project_volume(self._job, name)
             # only the agent and the engine need to enter the directory of anonymous volumes
@@ -289,7 +304,7 @@ class Adoption:
             )
             node_id = session.call(VOLUME_GET, id=volume.id, **self._at).volume.node_id
         for each in needed(self._job, needs):
-            if not isinstance(each, HostVolume) and each.compare(session).action:
+            if each.compare(session).action:
                 each.write(session)
         return node_id
 
@@ -352,8 +367,10 @@ class Adoption:
         self._try(f"stop the job {job.id}", stop)
         if self._copies:
             commands = "; ".join(f"encamp volume delete{self._flag} {name}" for name in self._copies)
+            self._session.console.note("\n".join(self._way_back(is_restarted=True)))
             self._session.console.note(
-                f"The copies stay, with what the job has written. Before another attempt, run: {commands}"
+                f"The copies stay, with what the job has written, which that script takes to Compose. If you do not "
+                f"need it, run this before another attempt: {commands}"
             )
 
     def _try(self, what: str, step: Callable[[], object]) -> None:
@@ -368,11 +385,15 @@ class Adoption:
     def _flag(self) -> str:
         return "" if self._job.namespace == "default" else f" -namespace {self._job.namespace}"
 
-    def _way_back(self) -> list[str]:
+    def _way_back(self, *, is_restarted: bool = False) -> list[str]:
         commands = [f"encamp job stop{self._flag} -yes {shlex.quote(self._job.id)}"]
+        if is_restarted:
+            commands += [shlex.join(["docker", "stop", each.name]) for each in reversed(self._containers)]
         for name, sources in self._copies.items():
             commands += [
-                shlex.join(["put_back", name, inside, self._originals[each]])
+                shlex.join(["put_back", name, ".", self._originals[each], f"/{DATA}"])
+                if inside == DATA
+                else shlex.join(["put_back", name, inside, self._originals[each]])
                 for inside, each in sources.items()
             ]
         commands += [shlex.join(["docker", *each]) for each in self._restarts()]

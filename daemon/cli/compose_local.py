@@ -9,6 +9,8 @@ import sys
 from contextlib import suppress
 from functools import cached_property
 
+import msgspec
+
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
@@ -17,13 +19,20 @@ from daemon.cli.text import clean
 from daemon.cli.user_engine import docker, inspect, program
 from daemon.compose.build import Build, registry_of
 from daemon.compose.storage import Needs
+from daemon.config.generated import as_hcl
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.scheduler.fit.operators import holds
 from daemon.scheduler.fit.targets import value_on
+from plugins.configblock import decode
+from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.facts import ENGINE_ATTRIBUTE, engine_id
+from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, missing_settings
+from plugins.docker_driver.preflight import task_of
+from plugins.docker_driver.settings import DockerSettings
+from plugins.driver import ConfigError
 
 _BUILD_S = 6 * 3600.0
 
@@ -67,6 +76,47 @@ class Nodes:
         )
         home = {each.node_id for each in allocs[-1:] if self._job.colocate}
         return [each.name for each in self.all if each not in self.local and each.id in (home or {each.id})]
+
+
+def require_settings(session: Session, job: Job, needs: Needs, node: Node | None = None) -> None:
+    """Raises Conflict, with all that an agent lacks, unless a node of the project allows its containers."""
+    tasks = (task for group in job.task_groups if group.count for task in group.tasks)
+    # what runs already is allowed
+    changed = (
+        task for task in tasks if getattr(needs.deployed.get(task.name), "config", None) != task.config
+    )
+    configs = []
+    for task in changed:
+        with suppress(ConfigError):
+            configs.append(decode(DockerConfig, task_of(task.config).config))
+    if not missing_settings(configs, DockerSettings()):
+        return
+    lacking = {}
+    with suppress(PermissionDenied):
+        for each in [node] if node is not None else _candidates(session, job, needs):
+            if GRANTS_ATTRIBUTE not in each.attributes:
+                return
+            settings = msgspec.json.decode(each.attributes[GRANTS_ATTRIBUTE], type=DockerSettings)
+            lacking[each.name] = missing_settings(configs, settings)
+    names = sorted((name for name in lacking if lacking[name]), key=lambda name: len(lacking[name]))
+    if not names:
+        return
+    block = as_hcl({f'plugin "docker".config.{key}': value for key, value in lacking[names[0]].items()})
+    text = (
+        f'node {names[0]} does not allow all that the project "{job.id}" asks for. Add this to its agent\'s '
+        f"configuration, and restart the agent:\n\n{block}"
+    )
+    if len(names) == len(lacking) and (job.colocate or len(names) == 1):
+        raise Conflict(text)
+    session.console.note(f"Unless `x-encamp: {{node: NAME}}` names another one, note that {text}")
+
+
+def _candidates(session: Session, job: Job, needs: Needs) -> list[Node]:
+    home = {needs.place.node_id} - {""}
+    if job.colocate and needs.deployed:
+        pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
+        home |= {alloc.node_id for page in pages for alloc in page.allocations if not alloc.terminal}
+    return [session.call(NODE_GET, id=id_).node for id_ in home] or Nodes(session, job).all
 
 
 def provide_images(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -12,10 +13,11 @@ from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
 from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.jobs import JOB_GET, JOB_PLAN
 from daemon.api.volumes import VOLUME_LIST
+from daemon.cli.compose_data import node_with
 from daemon.cli.ports import features
 from daemon.cli.session import CALL_S, Session
 from daemon.cli.text import clean
-from daemon.compose.edition import IMAGE_REVISION, META, Deployed
+from daemon.compose.edition import IMAGE_REVISION, META, Deployed, Registered
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode
@@ -37,13 +39,39 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
                 job, is_hidden = _outline(session, namespace, name), False
     try:
         pages = session.pages(VOLUME_LIST, namespace=namespace, allow_stale=False)
-        volumes = {each.name for page in pages for each in page.volumes}
+        records = [each for page in pages for each in page.volumes]
+        volumes = {each.name for each in records}
     except (NotFound, InvalidInput, PermissionDenied):
         # the namespace may not exist yet
+        records = []
         volumes = {
             each.source for group in (job.task_groups if job else ()) for each in group.volumes.values()
         }
-    return Deployed(job, _level(session), is_hidden, frozenset(volumes), features(session).has_private_ports)
+    known = features(session)
+    return Deployed(
+        job,
+        _level(session),
+        is_hidden,
+        frozenset(volumes),
+        has_private_ports=known.has_private_ports,
+        common_level=known.common_level,
+        registered={
+            each.copy_of or each.name: Registered(each.node_id, each.host_path, bool(each.copy_of))
+            for each in sorted(records, key=lambda each: not each.copy_of)
+            if not each.plugin_id
+        },
+        find_node=partial(node_with, session),
+    )
+
+
+def with_revisions(job: Job, marked: Job) -> Job:
+    """The job with the changes that `pull_first` has made to another conversion of its file."""
+    meta = {task.name: task.meta for group in marked.task_groups for task in group.tasks}
+    groups = (
+        replace(group, tasks=tuple(replace(task, meta=meta[task.name]) for task in group.tasks))
+        for group in job.task_groups
+    )
+    return replace(job, task_groups=tuple(groups))
 
 
 def _outline(session: Session, namespace: str, name: str) -> Job | None:

@@ -10,6 +10,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -34,6 +35,7 @@ FILE_BYTES_MAX = 4 * 1024 * 1024
 #: a job file may have any name, and may contain a Compose file in a template.
 _JOB = re.compile(rb'^\s*job\s+"|\A\s*\{\s*"(Job|job|ID)"', re.MULTILINE)
 _SERVICES = re.compile(rb"^services:", re.MULTILINE)
+_COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 #: the parameters of `file_options`, except for the file.
 OPTIONS = ("variables", "var_files", "json_input", "hcl1", "overrides", "name", "env_files", "profiles")
 R = TypeVar("R", bound="ParseResult")
@@ -91,12 +93,36 @@ def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
             metavar="NAME",
             help="Compose: name of the project, and so of the job.",
         ),
-        option("-f", "overrides", help="Compose: a file that overrides FILE. Can be repeated.", **repeated),
+        option(
+            "-f",
+            "overrides",
+            help="Compose: a file that overrides FILE, or stands for it. Can be repeated.",
+            is_eager=True,
+            **repeated,
+        ),
         var_option,
-        click.argument("file", metavar="FILE", shell_complete=_complete_file),
+        click.argument(
+            "file", metavar="FILE", required=False, callback=_main_file, shell_complete=_complete_file
+        ),
     ):
         function = wrap(function)
     return function
+
+
+def _main_file(ctx: click.Context, param: click.Parameter, file: str | None) -> str | None:
+    """As in Compose, it may be the first -f, or the Compose file of a folder."""
+    if file is None and ctx.params.get("overrides"):
+        file, *ctx.params["overrides"] = ctx.params["overrides"]
+    if file is None and not ctx.resilient_parsing:
+        raise click.MissingParameter(ctx=ctx, param=param)
+    if file and os.path.isdir(file):
+        return next(filter(os.path.isfile, (os.path.join(file, name) for name in _COMPOSE_NAMES)), file)
+    return file
+
+
+discard_option = option(
+    "-discard", "discards", is_flag=True, help="Compose: accept a change that leaves a service's data behind."
+)
 
 
 def _complete_file(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[Any]:
@@ -165,7 +191,7 @@ def parse(
         return parse_compose(name, data, variables, look_up, **compose)
     if any(compose.values()):
         raise InvalidInput(
-            f"-f, -name, -env-file, -profile and -adopt are for Compose files, and {name} is a job file"
+            f"-f, -name, -env-file, -profile, -discard and -adopt are for Compose files, and {name} is a job file"
         )
     return parse_job(
         data,
@@ -212,10 +238,12 @@ def load(
     def look_up(namespace: str, name: str) -> Deployed:
         from daemon.cli import compose_update, connect
 
-        with connect.session(settings, console, is_typed=False) as session:
-            return compose_update.deployed(session, session.namespace or namespace, name)
+        session = opened.enter_context(connect.session(settings, console, is_typed=False))
+        return compose_update.deployed(session, session.namespace or namespace, name)
 
-    result = checked(console, file, parse(file, look_up=None if is_offline else look_up, **given))
+    with ExitStack() as opened:
+        parsed = parse(file, look_up=None if is_offline else look_up, **given)
+    result = checked(console, file, parsed)
     assert result.job is not None
     warn_of_overrides(console, settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)

@@ -70,7 +70,7 @@ def archive(sources: Mapping[str, str]) -> Iterator[bytes]:
             )
             cleaning.callback(docker, "rm", container)
             for info, content in tar_entries(_copied(container)):
-                info.name = posixpath.join(prefix, info.name.partition("/")[2])
+                info.name = posixpath.join(prefix, info.name.partition("/")[2]).rstrip("/")
                 if info.islnk():
                     info.linkname = posixpath.join(prefix, info.linkname.partition("/")[2])
                 info.pax_headers = {

@@ -7,22 +7,27 @@ import re
 import zlib
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 from daemon.compose import deploy, differences, forms, traefik
 from daemon.compose.build import builds_of, image_of, registry_of
 from daemon.compose.edition import IMAGE_REVISION, META, SINCE, Edition
-from daemon.compose.folders import data_folders
+from daemon.compose.folders import Homes, folder_name, relative_mounts, seeded_name, volume_name
+from daemon.compose.in_place import choose_place
 from daemon.compose.keys import REFUSED
 from daemon.compose.network import Network
-from daemon.compose.project import Project
+from daemon.compose.project import Options, Project
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
 from daemon.compose.writer import Writer
 from daemon.jobspec.diagnostics import Diagnostic, nearest
+from daemon.jobspec.rules.volumes import check_volume
+from daemon.jobspec.validate import errors
 from daemon.model.base import NS_PER_S
-from daemon.model.job import KILL_TIMEOUT_MAX_S
+from daemon.model.job import KILL_TIMEOUT_MAX_S, Task
 from daemon.model.levels import ATTRIBUTE
-from daemon.model.volume import anonymous_name
+from daemon.model.seeds import SEEDS_SINCE
+from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, BackupPolicy, DynamicVolume
 from plugins.durations import format_duration
 
 _CONDITIONS = {
@@ -46,33 +51,22 @@ _NO = ("no", "none", "false")
 _MEMORY_MB = 64
 #: what one of `cpus` reserves.
 _CPU_MHZ = 1000
+#: what a container reserves in a project with more than so many services.
+_SMALL_MHZ, _MANY = 20, 16
 
 
 def convert(
-    project: Project, edition: Edition, found: list[Diagnostic], *, adopts: bool
+    project: Project, edition: Edition, options: Options, found: list[Diagnostic]
 ) -> tuple[Writer, Needs]:
     """The job file, and what it needs. Raises: DiagnosticError."""
-    services = [Service(project, name, found, edition.number) for name in project.section("services")]
-    settings, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
-    spread, node = settings.pop("spread", False), settings.pop("node", "")
-    settings.pop("edition", None)
-    out, needs = (
-        Writer(project.whole.range),
-        Needs(existing=edition.volumes, directory=settings.pop("directory", "")),
-    )
-    if edition.job is not None and not edition.job.stop:
-        needs.deployed = {task.name: task for group in edition.job.task_groups for task in group.tasks}
-        needs.feature_level = edition.feature_level
-    if needs.directory and not needs.directory.startswith("/"):
-        forms.refuse(
-            project.section("x-encamp")["directory"], "directory must be an absolute path on the node"
-        )
-    if edition.number > 1:
-        needs.folders = (
-            {} if needs.directory else data_folders(project, services, edition.volumes, adopts=adopts)
-        )
-        needs.builds = builds_of(services)
-        _check_regrouped(services, edition)
+    services = [Service(project, name, found, edition) for name in project.section("services")]
+    given, place = project.whole.plain().get("x-encamp", {}), project.whole.keys.get("x-encamp")
+    spread, node = given.get("spread", False), given.get("node", "")
+    settings = {
+        key: value for key, value in given.items() if key in ("namespace", "node_pool", "datacenters")
+    }
+    out = Writer(project.whole.range)
+    needs = _needs(project, services, edition, options)
     found += differences.of_project(project, edition.number, spread=spread)
     if edition.is_first and edition.number > 1:
         differences.on_arrival(
@@ -107,6 +101,51 @@ def convert(
             with out.block("group", service.name, service.place):
                 _group(out, service, services, needs, network)
     return out, needs
+
+
+def _needs(project: Project, services: list[Service], edition: Edition, options: Options) -> Needs:
+    """What is known before the services are converted."""
+    needs = Needs(
+        existing=edition.volumes,
+        deployed_job=edition.job,
+        knows_grants=edition.feature_level >= SEEDS_SINCE and edition.is_current,
+        place=choose_place(project, services, edition, options),
+        backup=_backup(project),
+    )
+    if edition.job is not None and not edition.job.stop:
+        needs.deployed = {task.name: task for group in edition.job.task_groups for task in group.tasks}
+        needs.feature_level = edition.feature_level
+    if needs.place.directory or needs.place.volume:
+        paths = {mount.path for mount in relative_mounts(services)}
+        names = {
+            folder_name(project),
+            *(name(project, path) for path in paths for name in (volume_name, seeded_name)),
+        }
+        if needs.place.volume not in edition.volumes:
+            needs.bypassed = sorted(names & edition.volumes)
+    else:
+        needs.homes = Homes(project, services, edition, adopts=options.adopts).by_path
+    if edition.number > 1:
+        needs.builds = builds_of(services)
+    return needs
+
+
+def _backup(project: Project) -> BackupPolicy | None:
+    if (value := project.section("x-encamp").get("backup")) is None:
+        return None
+    given = {key: each for key, each in value.plain().items() if not key.startswith("x-")}
+    policy = BackupPolicy(**given, stop_tasks=True)
+    sample = DynamicVolume(
+        id=str(UUID(int=0)),
+        name="a",
+        node_id="",
+        plugin_id=MKDIR,
+        capabilities=USUAL_CAPABILITIES,
+        backup=policy,
+    )
+    if problems := errors(check_volume(sample)):
+        forms.refuse(value, "; ".join(map(str, problems)))
+    return policy
 
 
 def _is_once(service: Service, services: list[Service]) -> bool:
@@ -209,21 +248,6 @@ def _check_guest(service: Service, services: list[Service]) -> None:
             service.error(key, f"{key} belongs to the owner of the network", f'move it to "{service.group}"')
 
 
-def _check_regrouped(services: list[Service], edition: Edition) -> None:
-    """Anonymous volumes belong to a group, which a service leaves when its `network_mode` changes."""
-    groups = edition.job.task_groups if edition.job is not None else ()
-    before = {task.name: group.name for group in groups for task in group.tasks}
-    for each in services:
-        old = before.get(each.name, each.group)
-        if old != each.group and (volume := anonymous_name(each.project.name, old)) in edition.volumes:
-            each.warn(
-                "network_mode",
-                f'"{each.name}" moves to the group "{each.group}", without its anonymous volumes and those of its '
-                f"image",
-                f'their data stays in the volume "{volume}", and returns if you undo this change',
-            )
-
-
 def _check(service: Service) -> None:
     for key in service.value.data:
         if key in REFUSED:
@@ -257,6 +281,10 @@ def _dependencies(out: Writer, service: Service, known: dict[str, str]) -> None:
                     where, f'the services in the network of "{service.group}" start at the same time'
                 )
         elif name in known:
+            if not (wanted or {}).get("required", True):
+                service.warn(
+                    where, f'despite required: false, the service does not start while "{name}" fails'
+                )
             with out.block("depends_on", place=service.at(where)):
                 out.set(group=known[name], condition=_CONDITIONS[condition])
                 out.set(restart=(service.edition > 1 and (wanted or {}).get("restart")) or None)
@@ -451,7 +479,7 @@ def _task(out: Writer, service: Service, storage: Storage, network_mode: str, ro
     out.mapping("env", service.verbatim(service.get("environment", {})), service.at("environment"))
     if (before := storage.needs.deployed.get(service.name)) is not None and IMAGE_REVISION in before.meta:
         out.mapping("meta", {IMAGE_REVISION: before.meta[IMAGE_REVISION]})
-    _resources(out, service)
+    _resources(out, service, before)
     storage.write(out, "volume_mount", "template")
     for name, words in service.verbatim(service.get("x-encamp.actions", {})).items():
         with out.block("action", name, service.at("x-encamp.actions")):
@@ -495,11 +523,18 @@ def _pull_policy(service: Service) -> dict[str, Any]:
     return {"pull_policy": "missing" if policy in ("if_not_present", "build") else policy}
 
 
+def _is_one_of_many(service: Service, deployed: Task | None) -> bool:
+    """A deployed service keeps its reservation, because another one would replace its container."""
+    if deployed is not None:
+        return deployed.resources.cpu == _SMALL_MHZ
+    return len(service.project.section("services")) > _MANY
+
+
 def _cpu_limit(service: Service) -> float:
     return float(service.get("deploy.resources.limits.cpus") or service.get("cpus", 0))
 
 
-def _resources(out: Writer, service: Service) -> None:
+def _resources(out: Writer, service: Service, deployed: Task | None) -> None:
     limits, reserved = (service.get(f"deploy.resources.{key}", {}) for key in ("limits", "reservations"))
     most_mb = math.ceil(limits.get("memory", service.get("mem_limit", 0)) / 2**20)
     least_mb = math.ceil(reserved.get("memory", service.get("mem_reservation", 0)) / 2**20)
@@ -508,6 +543,8 @@ def _resources(out: Writer, service: Service) -> None:
         if cpus:
             out.comment(f"A share of the processors, not a limit: {_CPU_MHZ} MHz for each of `cpus`.")
             out.set(cpu=math.ceil(cpus * _CPU_MHZ))
+        elif _is_one_of_many(service, deployed):
+            out.set(cpu=_SMALL_MHZ)
         if not most_mb:
             out.comment("It reserves a little, and may use all free memory of the node.")
         memory_mb = max(10, least_mb or min(_MEMORY_MB, most_mb or _MEMORY_MB))

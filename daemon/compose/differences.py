@@ -101,6 +101,8 @@ def _mappings(value: Value, path: list[str]) -> Iterator[Value]:
 
 def check_service(service: Service) -> None:
     """Add the warnings about keys that have another effect."""
+    if service.get("domainname") and not service.get("hostname"):
+        service.warn("domainname", "domainname has no effect without hostname")
     if service.edition == 1:
         if service.get("stop_grace_period", 0) > KILL_TIMEOUT_MAX_S * NS_PER_S:
             message = (
@@ -145,6 +147,14 @@ def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
         'if it is meant to end, set `restart: "no"`',
     )
     warn(
+        (each for each in services if each.get("container_name")),
+        "container_name",
+        "container_name is only a host name, which the command `docker` does not know",
+        "use `encamp alloc exec -job PROJECT -group SERVICE`",
+    )
+    for service in services:
+        _check_network_drivers(service)
+    warn(
         filter(is_shared, services),
         "networks",
         "an external network connects only to encamp's projects of edition 2 in this namespace and on this node",
@@ -162,3 +172,13 @@ def on_arrival(services: list[Service], without_policy: list[Service]) -> None:
         "stop_grace_period is cut short in a restricted namespace, and on a node that sets a lower max_kill_timeout",
         "",
     )
+
+
+def _check_network_drivers(service: Service) -> None:
+    networks = service.project.section("networks")
+    for name in sorted(networks.keys() & (service.get("networks") or ["default"])):
+        if (driver := networks[name].plain().get("driver")) in ("macvlan", "ipvlan"):
+            advice = "use `network_mode: host`; or convert the file, and use a CNI network (`encamp help networks`)"
+            service.error(
+                "networks", f'the network "{name}" has the driver {driver}, which is not supported', advice
+            )

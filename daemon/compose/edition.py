@@ -6,19 +6,21 @@ ports. So a job records its edition and keeps it, until its file names another. 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
 from daemon.compose import forms
 from daemon.compose.project import Project
 from daemon.jobspec.diagnostics import Diagnostic, warning
-from daemon.model.job import Job
+from daemon.model.job import COMPOSE_META, Job
+from daemon.model.seeds import SEEDS_SINCE
 
 NEWEST = 2
 #: the feature level that the newest edition needs.
 SINCE = 4
 #: the key in the job's `meta`; a job without it has edition 1.
-META = "compose_edition"
+META = COMPOSE_META
 #: the key in a task's `meta` that changes when its image does, but not the image's name.
 IMAGE_REVISION = "compose_image_revision"
 _DIFFERENCES = (
@@ -27,6 +29,22 @@ _DIFFERENCES = (
     "services of the same name; the exit code 0 counts as a failure; `latest` is pulled at every start; `cpus` is a "
     "reservation; and more, see `encamp help compose`"
 )
+
+
+class Registered(NamedTuple):
+    """A directory that was registered as a volume. `is_superseded`: a restore has given the volume another one."""
+
+    node_id: str
+    path: str
+    is_superseded: bool = False
+
+
+#: takes a folder and the project's `x-encamp`. Returns the id of the node that may mount that very folder, or "".
+FindNode = Callable[[str, Mapping[str, Any]], str]
+
+
+def _no_node(folder: str, settings: Mapping[str, Any]) -> str:
+    return ""
 
 
 class Deployed(NamedTuple):
@@ -40,6 +58,10 @@ class Deployed(NamedTuple):
     volumes: frozenset[str] = frozenset()
     #: as in `Features`.
     has_private_ports: bool = False
+    common_level: int = 0
+    #: by the name of the volume.
+    registered: Mapping[str, Registered] = MappingProxyType({})
+    find_node: FindNode = _no_node
 
 
 #: takes the namespace that the file names, or "", and the name of the project.
@@ -56,6 +78,10 @@ class Edition(NamedTuple):
     job: Job | None = None
     feature_level: int = 0
     has_private_ports: bool = True
+    #: the job may use what feature level 5 has brought.
+    is_current: bool = True
+    registered: Mapping[str, Registered] = MappingProxyType({})
+    find_node: FindNode = _no_node
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -70,7 +96,8 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
         f"to opt in, set `x-encamp: {{edition: {NEWEST}}}` at the top level",
     )
     if look_up is not None:
-        job, level, is_hidden, volumes, has_private_ports = look_up(plain.get("namespace", ""), project.name)
+        deployed = look_up(plain.get("namespace", ""), project.name)
+        job, level, is_hidden = deployed.job, deployed.feature_level, deployed.is_hidden
         if is_hidden and not named and level >= SINCE:
             forms.refuse(
                 project.whole,
@@ -79,7 +106,17 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             )
         running = 0 if job is None else NEWEST if job.meta.get(META) == str(NEWEST) else 1
         number = named or running or (NEWEST if level >= SINCE else 1)
-        chosen = Edition(number, number != running and not is_hidden, volumes, job, level, has_private_ports)
+        chosen = Edition(
+            number,
+            is_first=number != running and not is_hidden,
+            volumes=deployed.volumes,
+            job=job,
+            feature_level=level,
+            has_private_ports=deployed.has_private_ports,
+            is_current=deployed.common_level >= SEEDS_SINCE,
+            registered=deployed.registered,
+            find_node=deployed.find_node,
+        )
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:
         message = f'the project "{project.name}" has edition 1, which differs from Compose: {_DIFFERENCES}'

@@ -1,8 +1,8 @@
-"""Decides which relative paths of a project are data, and so become volumes.
+"""Decides where the relative paths of a project live.
 
-Theory: the node may be another machine, so a relative path is usually sent with the job. A folder is data if a service
-writes to it and it has no files yet, or if `-adopt` copies it. From then on, its volume exists, and that alone decides.
-So every later run uses the volume, whichever copy of the folder it has.
+Theory: the node may be another machine, so what services only read is sent with the job. What they write to is on the
+node: in place, if a new project's folder is there, and otherwise in a volume. From then on a volume exists whose name
+records that choice, and that alone decides. So every later run finds the data, whichever copy of the folder it has.
 """
 
 from __future__ import annotations
@@ -10,17 +10,69 @@ from __future__ import annotations
 import os
 import re
 import zlib
-from collections.abc import Collection
+from collections.abc import Iterator
+from enum import Enum
 from pathlib import Path
+from typing import Any, NamedTuple
 
+from daemon.compose.edition import Edition
 from daemon.compose.project import Project
 from daemon.compose.service import Service
+from daemon.jobspec.body import Value
+from daemon.jobspec.diagnostics import DiagnosticError
+from daemon.model.seeds import DATA, SEEDED_SUFFIX, writable_copies
+from daemon.model.volume import FOLDER_SUFFIX
 
+#: of all files that are sent with one job.
+SENT_BYTES_MAX = 512 * 1024
+SENT_FILES_MAX = 200
 #: files that only make git keep a folder.
 _PLACEHOLDERS = {".gitkeep", ".keep", ".gitignore"}
 
 
-def volume_name(project: Project, path: str) -> str:
+class Filling(Enum):
+    """How the volume of a relative path gets its files."""
+
+    #: it begins empty, or `-adopt` fills it. The whole volume is mounted.
+    NONE = "none"
+    #: each version of the job brings them.
+    SEED = "seed"
+    #: they are too large for a job, so the command sends them once.
+    UPLOAD = "upload"
+
+
+class Home(NamedTuple):
+    """The volume that has the data of a relative path, and of those below it."""
+
+    path: Path
+    volume: str
+    filling: Filling
+
+    def subpath(self, path: Path) -> str:
+        top = () if self.filling is Filling.NONE else (DATA,)
+        return "/".join((*top, *path.relative_to(self.path).parts))
+
+
+class RelativeMount(NamedTuple):
+    """One entry of a service's `volumes`."""
+
+    service: Service
+    entry: Value
+    values: dict[str, Any]
+
+    @property
+    def path(self) -> Path:
+        return Path(os.path.abspath(self.values["local"]))
+
+
+def relative_mounts(services: list[Service]) -> Iterator[RelativeMount]:
+    for service in services:
+        for entry in service.listed("volumes"):
+            if "local" in entry.data:
+                yield RelativeMount(service, entry, entry.plain())
+
+
+def volume_name(project: Project, path: str | Path) -> str:
     """The name of the volume for a folder. A checksum keeps names apart that would be the same."""
     inner = os.path.relpath(path, project.folder)
     is_plain = re.fullmatch(r"[\w/-]{1,60}", inner, re.ASCII) and not inner.endswith("/anonymous")
@@ -28,7 +80,17 @@ def volume_name(project: Project, path: str) -> str:
     return f"{project.name}.{words}" + ("" if is_plain else f"-{zlib.crc32(os.fsencode(inner)):08x}")
 
 
-def has_files(path: str) -> bool:
+def seeded_name(project: Project, path: str | Path) -> str:
+    """No name of `volume_name` has two dots in a row."""
+    return volume_name(project, path) + SEEDED_SUFFIX
+
+
+def folder_name(project: Project) -> str:
+    """That of the volume which is the project's whole folder on its node."""
+    return project.name + FOLDER_SUFFIX
+
+
+def has_files(path: str | Path) -> bool:
     try:
         return bool({each.name for each in Path(path).iterdir()} - _PLACEHOLDERS)
     except FileNotFoundError:
@@ -37,41 +99,124 @@ def has_files(path: str) -> bool:
         return True
 
 
-def data_folders(
-    project: Project, services: list[Service], existing: Collection[str], *, adopts: bool
-) -> dict[str, str]:
-    """The names of the volumes for data folders, by their paths. `existing`: the cluster's volumes."""
-    mounts = [
-        (each, entry, entry.plain())
-        for each in services
-        for entry in each.listed("volumes")
-        if "local" in entry.data
-    ]
-    found: dict[str, str] = {}
-    for service, entry, mount in mounts:
-        path = mount["local"]
-        name, is_filled = (
-            volume_name(project, path),
-            project.files.exists(path, entry.range) and has_files(path),
-        )
-        is_new = not mount.get("read_only") and (not is_filled or (adopts and os.path.isdir(path)))
-        if path in found or not (
-            name in existing or (is_new and mount.get("bind", {}).get("create_host_path", True))
+class Homes:
+    """The volumes of the relative paths of a project that is not mounted in place."""
+
+    def __init__(self, project: Project, services: list[Service], edition: Edition, *, adopts: bool) -> None:
+        """Raises: DiagnosticError."""
+        self._project = project
+        self._edition = edition
+        self._adopts = adopts
+        self._mounts = sorted(relative_mounts(services), key=lambda mount: mount.path.parts)
+        self._sent_bytes = self._sent_files = 0
+        groups = edition.job.task_groups if edition.job is not None else ()
+        self._copies = {
+            target for group in groups for task in group.tasks for target, _ in writable_copies(task)
+        }
+        self.by_path: dict[Path, Home] = {}
+        for mount in self._mounts:
+            project.files.exists(mount.values["local"], mount.entry.range)
+            if mount.path not in self.by_path and (home := self._choose(mount)):
+                self.by_path[mount.path] = home
+        self._warn_of_outer_copies()
+
+    def _choose(self, mount: RelativeMount) -> Home | None:
+        """Outer paths come first."""
+        for path in (*reversed(mount.path.parents), mount.path):
+            if home := self.by_path.get(path) or self._existing(mount, path):
+                if path != mount.path:
+                    self._check_nested(mount, home)
+                return home
+        return None if mount.values.get("read_only") else self._new(mount)
+
+    def _warn_of_outer_copies(self) -> None:
+        """A folder that is sent would show another copy of a path inside it."""
+        for mount in self._mounts:
+            inner = next((path for path in self.by_path if mount.path in path.parents), None)
+            if inner is not None and mount.path not in self.by_path:
+                message = f"{mount.values['source']} does not show what services write to {inner.name} in it"
+                mount.service.warn(mount.entry, message, "mount that path in this service too")
+
+    def _existing(self, mount: RelativeMount, path: Path) -> Home | None:
+        existing = self._edition.volumes
+        if (name := seeded_name(self._project, path)) in existing:
+            return self._seeded(mount, path, name)
+        name = volume_name(self._project, path)
+        # a file that was forgotten at first has become a folder
+        is_file_now = self._edition.is_current and os.path.isfile(path)
+        if name not in existing or self._edition.number == 1 or is_file_now:
+            return None
+        if path != mount.path and (
+            has_files(mount.path) or volume_name(self._project, mount.path) in existing
         ):
-            continue
-        found[path] = name
-        if name in existing and is_filled and not adopts:
+            return None
+        if has_files(path) and not self._adopts:
             advice = "changes to the folder have no effect; move it away when you no longer need it"
-            service.warn(entry, f'{mount["source"]} is now the volume "{name}"', advice)
-        elif name not in existing and not adopts:
-            service.warn(
-                entry, f'{mount["source"]} has no files, so it becomes the volume "{name}" on the node'
-            )
-    for service, entry, mount in mounts:
-        inner = Path(mount["local"]).absolute()
-        if outer := next((each for each in found if Path(each).absolute() in inner.parents), ""):
+            mount.service.warn(mount.entry, f'{mount.values["source"]} is now the volume "{name}"', advice)
+        return Home(path, name, Filling.NONE)
+
+    def _new(self, mount: RelativeMount) -> Home | None:
+        path, source = mount.path, mount.values["source"]
+        has_copy = self._edition.is_current and mount.values["target"] in self._copies
+        is_plain = not (has_files(path) or has_copy) or (self._adopts and os.path.isdir(path))
+        if (
+            is_plain
+            and self._edition.number > 1
+            and mount.values.get("bind", {}).get("create_host_path", True)
+        ):
+            name = volume_name(self._project, path)
+            if not self._adopts:
+                mount.service.warn(
+                    mount.entry, f'{source} has no files, so it becomes the volume "{name}" on the node'
+                )
+            return Home(path, name, Filling.NONE)
+        if (
+            not self._edition.is_current
+            or mount.service.get("x-encamp.stateless")
+            or not (os.path.exists(path) or has_copy)
+        ):
+            return None
+        if mount.service.replicas > 1 and self._project.whole.plain().get("x-encamp", {}).get("spread"):
+            advice = "add :ro, or set `x-encamp: {stateless: true}` if what the service writes may be lost"
+            mount.service.error(mount.entry, f"replicas on several nodes cannot share {source}", advice)
+        name = seeded_name(self._project, path)
+        advice = "what the service writes stays there; add :ro if it only reads"
+        mount.service.warn(mount.entry, f'{source} is copied into the volume "{name}" on the node', advice)
+        return self._seeded(mount, path, name)
+
+    def _seeded(self, mount: RelativeMount, path: Path, name: str) -> Home:
+        if self._fits(mount, path):
+            return Home(path, name, Filling.SEED)
+        message = (
+            f'{mount.values["source"]} cannot be sent with a job, so the volume "{name}" gets it only once'
+        )
+        mount.service.warn(mount.entry, message, "mount the files that you edit on their own")
+        return Home(path, name, Filling.UPLOAD)
+
+    def _fits(self, mount: RelativeMount, path: Path) -> bool:
+        """Each service that mounts it brings its own seed."""
+        senders = len({each.service.name for each in self._mounts if each.path.is_relative_to(path)})
+        size, count = self._sent_bytes, self._sent_files
+        try:
+            for _, data, _ in self._project.files.below(str(path), mount.entry.range):
+                if data is not None:
+                    size += senders * len(data)
+                    count += senders
+                if size > SENT_BYTES_MAX or count > SENT_FILES_MAX:
+                    return False
+        except DiagnosticError:
+            if seeded_name(self._project, path) not in self._edition.volumes:
+                raise
+            return False
+        self._sent_bytes, self._sent_files = size, count
+        return True
+
+    def _check_nested(self, mount: RelativeMount, outer: Home) -> None:
+        own = {name(self._project, mount.path) for name in (volume_name, seeded_name)} & self._edition.volumes
+        is_left_out = outer.filling is Filling.NONE and has_files(mount.path) and not self._adopts
+        if own or (is_left_out and outer.volume not in self._edition.volumes) or not self._edition.is_current:
             advice = (
                 "mount only one of them, or set `x-encamp: {directory: PATH}` to use a folder of the node"
             )
-            service.error(entry, f"{mount['source']} is inside {outer}, which becomes a volume", advice)
-    return found
+            message = f"{mount.values['source']} is inside {outer.path}, which becomes a volume"
+            mount.service.error(mount.entry, message, advice)

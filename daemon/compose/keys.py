@@ -168,6 +168,7 @@ SERVICE: dict[str, Form] = {
         {**forms(f.flag, "once stateless"), "actions": named(f.words), "route": each_of(_ROUTE, or_one=True)}
     ),
 }
+_BACKUP = keyed(forms(f.text, "target cron time_zone") | {"keep": named(f.integer)})
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
     **forms(f.anything, "labels driver_opts"),
@@ -195,7 +196,13 @@ FILE = keyed(
             )
         ),
         "x-encamp": keyed(
-            {"spread": f.flag, "edition": f.integer, "datacenters": _TEXTS}
+            {
+                "spread": f.flag,
+                "in_place": f.flag,
+                "backup": _BACKUP,
+                "edition": f.integer,
+                "datacenters": _TEXTS,
+            }
             | forms(f.text, "namespace node_pool node directory")
         ),
     }

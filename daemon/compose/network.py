@@ -92,16 +92,11 @@ class Network:
                 f'write only "{target}", or set `x-encamp: {{spread: true}}`',
             )
         is_loopback = address.startswith("127.") or address == "::1"
-        if address not in ("", "0.0.0.0", "::") and not is_loopback:
-            forms.refuse(
-                entry,
-                f"a port cannot be published at {address} only",
-                "convert the file, and give the port a host_network",
-            )
+        is_specific = address not in ("", "0.0.0.0", "::") and not is_loopback
         protocol = port.get("protocol", "tcp").lower() if self._service.edition > 1 else None
         if protocol not in ("tcp", "udp", None):
             forms.refuse(entry, f"a port cannot be published for {protocol}", "use tcp or udp")
-        if ":" in address:
+        if ":" in address and not is_specific:
             self._service.warn(
                 entry, f"the port is published at {'127.0.0.1' if is_loopback else 'IPv4 addresses, too'}"
             )
@@ -109,8 +104,9 @@ class Network:
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
         # elsewhere it would change nothing, but replace the containers
         new["all_addresses"] = (self._has_private_ports and address in ("0.0.0.0", "::")) or None
-        same = ("static", "loopback") if protocol else ("static",)
-        while label in self._ports and any(self._ports[label][0][key] != new[key] for key in same):
+        new["address"] = address if is_specific else None
+        same = ("static", "address", "loopback") if protocol else ("static", "address")
+        while label in self._ports and any(self._ports[label][0].get(key) != new[key] for key in same):
             label += "_too"
         known, _ = self._ports.setdefault(label, (new, entry.range))
         if known["protocol"] != protocol:
@@ -143,13 +139,15 @@ class Network:
 
     @staticmethod
     def share_numbers(networks: Iterable[Network]) -> None:
-        """Let a TCP port and a UDP port have one number; the scheduler counts only numbers."""
+        """Let ports with different protocols or addresses have one number; the scheduler counts only numbers."""
         by_number = defaultdict(list)
         for network in networks:
             for port, _ in network._ports.values():
                 by_number[port.get("static")].append(port)
         for number, ports in by_number.items():
-            if number and sorted(str(each["protocol"]) for each in ports) == ["tcp", "udp"]:
+            addresses = {each.get("address") or each.get("loopback") for each in ports} - {None}
+            are_apart = len(addresses) == len(ports) > 1
+            if number and (are_apart or sorted(str(each["protocol"]) for each in ports) == ["tcp", "udp"]):
                 for each in ports:
                     each["ignore_collision"] = True
 
@@ -191,7 +189,7 @@ class Network:
                 "options": service.get("dns_opt"),
             }
             out.mapping("dns", {key: each for key, each in dns.items() if each}, service.at("dns"))
-        if self.mode == "bridge" and dns["servers"]:
+        if self.mode == "bridge" and dns["servers"] and not (service.is_current and service.edition > 1):
             service.warn("dns", "these name servers do not know the names of the other services")
         if self.mode != "bridge" and len(service.project.section("services")) > 1:
             service.warn("network_mode", "this service and the others cannot reach each other by name")

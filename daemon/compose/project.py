@@ -45,6 +45,10 @@ class Files:
             raise DiagnosticError(error(f"{path} points outside the repository", place))
         return real
 
+    def forget_reads(self) -> None:
+        """Before the project is converted once more."""
+        self._reads = 0
+
     def exists(self, path: str, place: Range | None) -> bool:
         """Whether there is a file or a folder. Raises: DiagnosticError."""
         return os.path.exists(self._checked(path, place))
@@ -117,6 +121,8 @@ class Options:
     finds_overrides: bool = False
     #: the command copies the project's data into volumes.
     adopts: bool = False
+    #: a change may leave data behind.
+    discards: bool = False
 
 
 @dataclass(frozen=True)

@@ -3,20 +3,29 @@
 from __future__ import annotations
 
 import dataclasses
+import os
+import re
+from pathlib import Path
 
 from msgspec import field
 from msgspec.structs import replace
 
+from daemon.compose.abandoned import abandoned
 from daemon.compose.convert import convert
 from daemon.compose.edition import Edition, LookUp, choose
 from daemon.compose.project import Options, Project, load
 from daemon.compose.storage import Needs
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, warning
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, ordered, warning
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.jobspec.source import Source
-from daemon.model.job import JobSource
+from daemon.jobspec.updates import is_destructive
+from daemon.model.defaults import canonicalize
+from daemon.model.job import Job, JobSource
+from daemon.model.wording import many
+
+_ABOUT_DATA = re.compile(r'the volume "|are lost|not backed up|relative paths')
 
 
 class ComposeResult(ParseResult, frozen=True):
@@ -42,7 +51,86 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
                     )
                 )
             project, edition = _load(source, options, look_up, found)
-            out, needs = convert(project, edition, found, adopts=options.adopts)
+            return _counted(_update(project, edition, options, name, found))
+    except DiagnosticError as failure:
+        found += failure.diagnostics
+    return _counted(ComposeResult(None, ordered(found), JobSource()))
+
+
+def written_paths(data: bytes, name: str, options: Options) -> list[Path]:
+    """The real paths on this machine that the services mount without `:ro`; none if the file has errors."""
+    try:
+        project, _ = _load(decode_text(data, name)[0], options, None, [])
+    except DiagnosticError:
+        return []
+    mounts = (
+        mount
+        for service in project.section("services").values()
+        for mount in service.plain().get("volumes", ())
+    )
+    paths = (
+        each.get("local") or each.get("source")
+        for each in mounts
+        if each["type"] == "bind" and not each.get("read_only")
+    )
+    return [Path(os.path.realpath(path)) for path in paths if path and "\0" not in path]
+
+
+def _update(
+    project: Project, edition: Edition, options: Options, name: str, found: list[Diagnostic]
+) -> ComposeResult:
+    """The job that follows the deployed one."""
+    result = _converted(project, edition, options, name, list(found))
+    before = edition.job
+    if (
+        before
+        and not before.stop
+        and edition.is_current
+        and (result.job is None or _replaces(before, result.job))
+    ):
+        # an earlier version may have deployed this very file
+        project.files.forget_reads()
+        former = _converted(project, edition._replace(is_current=False), options, name, list(found))
+        if former.job is not None and former.needs.backup is None and not _replaces(before, former.job):
+            if result.job is not None:
+                former.needs.successor = result.job, result.source, result.needs
+            return former
+    if result.job is None or options.discards:
+        return result
+    advice = "undo that change; or copy the data yourself, and run `encamp job run -discard`"
+    refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
+    return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
+
+
+def _replaces(before: Job, after: Job) -> bool:
+    """Whether a container of `before` would end."""
+    whole = canonicalize(after)
+    counts = {group.name: group.count for group in whole.task_groups}
+    if counts.keys() != {group.name for group in before.task_groups}:
+        return True
+    return any(
+        counts[old.name] < old.count or is_destructive(before, whole, old.name) for old in before.task_groups
+    )
+
+
+def _counted(result: ComposeResult) -> ComposeResult:
+    """Equal messages become one, and those about data come first."""
+    equal: dict[tuple[str, str], list[Diagnostic]] = {}
+    for each in result.diagnostics:
+        equal.setdefault((each.summary, each.suggestion), []).append(each)
+    found = []
+    for first, *others in equal.values():
+        more = f"and at {many(len(others), 'other place')}"
+        found.append(replace(first, detail=f"{first.detail}\n{more}".strip()) if others else first)
+    found.sort(key=lambda each: not _ABOUT_DATA.search(each.summary))
+    return replace(result, diagnostics=tuple(found))
+
+
+def _converted(
+    project: Project, edition: Edition, options: Options, name: str, found: list[Diagnostic]
+) -> ComposeResult:
+    try:
+        out, needs = convert(project, edition, options, found)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.compose.edition import Edition
 from daemon.compose.project import Project
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, error, warning
@@ -13,8 +14,9 @@ from daemon.jobspec.source import Range
 class Service:
     """A service of a project, in its long form."""
 
-    def __init__(self, project: Project, name: str, found: list[Diagnostic], edition: int) -> None:
-        self.edition = edition
+    def __init__(self, project: Project, name: str, found: list[Diagnostic], edition: Edition) -> None:
+        self.edition = edition.number
+        self.is_current = edition.is_current
         self.project = project
         self.name = name
         self.value = project.section("services")[name]

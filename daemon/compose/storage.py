@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import os
 import re
 import stat
+import zlib
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -15,18 +17,19 @@ from msgspec.structs import replace
 
 from daemon.compose import forms
 from daemon.compose.build import Build
+from daemon.compose.folders import SENT_BYTES_MAX, SENT_FILES_MAX, Filling, Home
+from daemon.compose.in_place import InPlace
 from daemon.compose.service import Service
 from daemon.compose.writer import Writer
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
 from daemon.model.disruption import BUDGET_SINCE
-from daemon.model.job import Task
+from daemon.model.job import Job, JobSource, Task
+from daemon.model.seeds import mount_blocks, sent_digests, verbatim
+from daemon.model.volume import BackupPolicy
 
-#: of all files that are sent with one job.
-SENT_BYTES_MAX = 512 * 1024
-SENT_FILES_MAX = 200
 #: host paths that every node has, and that hold no data of a project.
-_OF_THE_SYSTEM = re.compile(
+OF_THE_SYSTEM = re.compile(
     r"/(dev|proc|sys|run|var/run|lib/modules|etc/localtime|etc/timezone)(/.*)?|.*\.sock"
 )
 
@@ -49,10 +52,18 @@ class Needs:
     deployed: dict[str, Task] = field(default_factory=dict, repr=False)
     #: of the cluster that runs them.
     feature_level: int = field(default=0, repr=False)
-    #: the folder on the node in which relative paths begin; "": none.
-    directory: str = ""
-    #: relative path -> the volume that holds its data.
-    folders: dict[str, str] = field(default_factory=dict)
+    #: the command can ask the nodes what they allow.
+    knows_grants: bool = False
+    deployed_job: Job | None = field(default=None, repr=False)
+    place: InPlace = field(default_factory=InPlace)
+    #: by the absolute form of a relative path.
+    homes: dict[Path, Home] = field(default_factory=dict)
+    #: the volumes of relative paths that the project does not use, because of `directory`.
+    bypassed: list[str] = field(default_factory=list)
+    #: for all its own volumes.
+    backup: BackupPolicy | None = None
+    #: for an unchanged job of an earlier version: what takes its place if its containers are replaced after all.
+    successor: tuple[Job, JobSource, Needs] | None = field(default=None, repr=False)
     #: where Compose has the data, as a Docker volume or an absolute path: by volume, and by service and target.
     sources: dict[str, str] = field(default_factory=dict)
     mounts: dict[tuple[str, str], str] = field(default_factory=dict)
@@ -137,15 +148,56 @@ class Storage:
             forms.refuse(entry, what, "use a named volume, or an absolute path on the node")
         elif "local" not in mount:
             self._host_path(entry, source, mount)
-        elif needs.directory:
-            inner = os.path.relpath(mount["local"], service.project.folder)
-            self._host_path(entry, os.path.normpath(os.path.join(needs.directory, inner)), mount)
-        elif name := needs.folders.get(mount["local"]):
-            self._use(
-                entry, mount, (name, name, os.path.abspath(mount["local"])), is_own=True, populate=False
-            )
+        elif needs.place.directory or needs.place.volume:
+            self._in_place(entry, mount)
+        elif volume := needs.homes.get(Path(os.path.abspath(mount["local"]))):
+            self._in_volume(entry, mount, volume)
         else:
             self._sent(entry, mount)
+
+    def _in_place(self, entry: Value, mount: dict[str, Any]) -> None:
+        place = self.needs.place
+        inner = os.path.relpath(mount["local"], self.service.project.folder)
+        path = os.path.normpath(os.path.join(place.directory, inner))
+        if place.volume:
+            # this also keeps the group on the folder's node
+            self.volumes[place.volume] = place.volume
+            self.needs.volumes[place.volume] = True
+        if place.volume and inner.split("/")[0] != "..":
+            values = {
+                "volume": place.volume,
+                "destination": mount["target"],
+                "subpath": None if inner == "." else inner,
+            }
+            values["read_only"] = mount.get("read_only") or None
+            values["selinux_label"] = mount.get("bind", {}).get("selinux")
+            self.blocks.append(("volume_mount", entry, values))
+            self.needs.mounts[self.service.name, mount["target"]] = path
+            if not Path(os.path.realpath(mount["local"])).is_relative_to(
+                os.path.realpath(self.service.project.folder)
+            ):
+                self._warn_of_no_backup(entry, mount)
+        elif place.directory:
+            self._host_path(entry, path, mount)
+        else:
+            forms.refuse(entry, "the project's folder on its node is unknown", "use an absolute path")
+
+    def _warn_of_no_backup(self, entry: Value, mount: dict[str, Any]) -> None:
+        if self.needs.backup is not None and not mount.get("read_only"):
+            advice = "`encamp volume register` makes it a volume, which can have a backup block"
+            self.service.warn(
+                entry, f"the data in {mount['source']} is not backed up with the project", advice
+            )
+
+    def _in_volume(self, entry: Value, mount: dict[str, Any], home: Home) -> None:
+        path = Path(os.path.abspath(mount["local"]))
+        seed = None if home.filling is Filling.NONE else f"local/seed-{zlib.crc32(home.volume.encode()):08x}"
+        if seed and home.filling is Filling.SEED and home.volume not in self.volumes:
+            for inner, data, facts in self.service.project.files.below(str(home.path), entry.range):
+                self._file(entry, seed + inner, data, _exact_access(facts))
+        self._use(entry, mount, (home.volume, home.volume, str(home.path)), is_own=True, populate=False)
+        self.blocks[-1][2].update(subpath=home.subpath(path) or None, seed=seed)
+        self.needs.mounts[self.service.name, mount["target"]] = str(path)
 
     def _host_path(self, entry: Value, source: str, mount: dict[str, Any]) -> None:
         target, read_only, bind = mount["target"], mount.get("read_only") or None, mount.get("bind", {})
@@ -158,19 +210,18 @@ class Storage:
                 {"propagation": each} if (each := bind.get("propagation")) else None
             )
         self.has_writable_mounts |= not read_only
-        self.writes_host_paths |= not (read_only or _OF_THE_SYSTEM.fullmatch(source))
+        self.writes_host_paths |= not (read_only or OF_THE_SYSTEM.fullmatch(source))
         self.needs.host_paths.add(source)
         self.needs.mounts[self.service.name, target] = source
+        if not OF_THE_SYSTEM.fullmatch(source):
+            self._warn_of_no_backup(entry, mount)
         before = self.needs.deployed.get(self.service.name)
-        if before is not None and any(
+        is_deployed = before is not None and any(
             each.startswith(f"{source}:") for each in before.config.get("volumes", ())
-        ):
-            return
-        self.service.warn(
-            entry,
-            f"{source} is a path on the node",
-            f"its agent must allow that: {' '.join(allowing([source]).split())}",
         )
+        if not (is_deployed or self.needs.knows_grants):
+            advice = f"its agent must allow that: {' '.join(allowing([source]).split())}"
+            self.service.warn(entry, f"{source} is a path on the node", advice)
 
     def _use(
         self,
@@ -200,29 +251,56 @@ class Storage:
     def _volume(self, entry: Value, mount: dict[str, Any]) -> None:
         label, options = mount["source"], mount.get("volume", {})
         declared = self._declared("volumes", entry, label)
-        if options.get("subpath"):
-            forms.refuse(
-                entry, "subpath is not supported", "mount the whole volume, or use one volume for each folder"
-            )
         if declared.get("driver", "local") != "local" or declared.get("driver_opts"):
-            advice = (
-                "mount its folder by an absolute path; or create it with `encamp volume create` or `register`, "
-                "and declare it with only `external: true`"
-            )
-            forms.refuse(entry, f'the volume "{label}" has a driver or driver_opts', advice)
+            self._with_driver(entry, mount, declared)
+            return
         is_own = not declared.get("external")
         name, source = (
             self._own_name(declared) or (f"{self.service.project.name}{dash}{label}" if is_own else label)
             for dash in "-_"
         )
         self._use(entry, mount, (label, name, source), is_own=is_own, populate=not options.get("nocopy"))
+        if options.get("subpath"):
+            self.blocks[-1][2].update(subpath=os.path.normpath(options["subpath"]), populate=None)
+
+    def _with_driver(self, entry: Value, mount: dict[str, Any], declared: dict[str, Any]) -> None:
+        """Only the engine's own driver, whose options name a directory or a network share."""
+        given = declared.get("driver_opts")
+        options = {key: str(value) for key, value in given.items()} if isinstance(given, dict) else {}
+        is_known = declared.get("driver", "local") == "local" and not mount.get("volume", {}).get("subpath")
+        if is_known and options.get("o") == "bind" and options.get("device", "").startswith("/"):
+            self._host_path(entry, options["device"], mount | {"bind": {"create_host_path": False}})
+        elif is_known and options.get("type") in ("nfs", "nfs4", "cifs") and options.get("device"):
+            # the engine ignores new options for a name that it knows
+            name = f"encamp-share-{hashlib.sha256(json.dumps(options, sort_keys=True).encode()).hexdigest()[:16]}"
+            values = {
+                "type": "volume",
+                "source": name,
+                "target": mount["target"],
+                "readonly": mount.get("read_only"),
+            }
+            values["volume_options"] = {"driver_config": {"name": "local", "options": options}}
+            self.blocks.append(("mount", entry, values))
+            self.has_writable_mounts |= not mount.get("read_only")
+            self._warn_of_no_backup(entry, mount)
+        else:
+            advice = (
+                "mount its folder by an absolute path; or create it with `encamp volume create` or `register`, "
+                "and declare it with only `external: true`"
+            )
+            forms.refuse(entry, f'the volume "{mount["source"]}" has a driver or driver_opts', advice)
 
     def _tmpfs(self, entry: Value, text: str) -> None:
         target, _, rest = text.partition(":")
         given = dict(map(forms.assignment, filter(None, rest.split(","))))
         readers = {"size": forms.size, "mode": forms.mode}
-        options = {key: read(Value(given[key], entry.range)) for key, read in readers.items() if key in given}
-        if others := sorted(given.keys() - {*readers, "rw", "noexec", "nosuid", "nodev"}):
+        options: dict[str, Any] = {
+            key: read(Value(given[key], entry.range)) for key, read in readers.items() if key in given
+        }
+        passed = ("exec", "uid", "gid") if self.service.is_current else ()
+        if further := [word for word in rest.split(",") if word.partition("=")[0] in passed]:
+            options["options"] = ",".join(further)
+        if others := sorted(given.keys() - {*readers, *passed, "rw", "noexec", "nosuid", "nodev"}):
             self.service.warn(entry, f"these options of a tmpfs have no effect: {', '.join(others)}")
         self._mount(entry, {"type": "tmpfs", "target": target, "tmpfs": options})
 
@@ -237,14 +315,21 @@ class Storage:
             for inner, data, facts in service.project.files.below(path, entry.range):
                 # otherwise the job would differ with the user and the umask of each checkout
                 is_exact = service.edition > 1 and not (read_only and facts.st_mode & stat.S_IROTH)
-                exact = {"perms": f"{facts.st_mode & 0o777:04o}", "uid": facts.st_uid, "gid": facts.st_gid}
-                access = exact if is_exact else {"perms": "0755" if facts.st_mode & stat.S_IXUSR else None}
+                access = (
+                    _exact_access(facts)
+                    if is_exact
+                    else {"perms": "0755" if facts.st_mode & stat.S_IXUSR else None}
+                )
                 if data is not None or service.edition > 1:
                     self._file(entry, folder + inner, data, access, advice)
         except DiagnosticError as failure:
             raise DiagnosticError(
                 *(replace(each, suggestion=each.suggestion or advice) for each in failure.diagnostics)
             ) from None
+        may_create = service.edition > 1 and mount.get("bind", {}).get("create_host_path", True)
+        if len(self.blocks) == before and read_only and may_create and not self._has_sent(mount["target"]):
+            service.warn(entry, f"{mount['source']} is missing, so the service gets an empty folder")
+            self._file(entry, folder, None, {"perms": "0755"})
         if len(self.blocks) == before:
             forms.refuse(
                 entry, f"{path} is missing or has no files, so it cannot be sent to the node", advice
@@ -255,8 +340,18 @@ class Storage:
             service.warn(
                 entry,
                 f"{mount['source']} is copied into each allocation, and changes to the copy are lost",
-                f"add :ro, or {advice}",
+                f"add :ro, or {advice}"
+                if service.is_current
+                else "the next update moves the copy into a volume, if all agents run 0.5 or newer",
             )
+
+    def _has_sent(self, target: str) -> bool:
+        """Whether the deployed service has files there, which an incomplete checkout must not take away."""
+        task = self.needs.deployed.get(self.service.name)
+        if task is None:
+            return False
+        sources = (str(block.get("source")) for block in mount_blocks(task) if block.get("target") == target)
+        return any(sent_digests(task, source) for source in sources)
 
     def _file(
         self, entry: Value, destination: str, data: bytes | None, more: dict[str, Any], advice: str = ""
@@ -273,7 +368,7 @@ class Storage:
                 {
                     "destination": destination,
                     **more,
-                    **({"directory": True} if data is None else _verbatim(data)),
+                    **({"directory": True} if data is None else verbatim(data)),
                 },
             )
         )
@@ -340,16 +435,9 @@ class Storage:
         return self.service.replicas > 1
 
 
+def _exact_access(facts: os.stat_result) -> dict[str, Any]:
+    return {"perms": f"{facts.st_mode & 0o777:04o}", "uid": facts.st_uid, "gid": facts.st_gid}
+
+
 def _access(grant: dict[str, Any]) -> dict[str, Any]:
     return {"perms": f"{grant.get('mode', 0o444):04o}", "uid": grant.get("uid"), "gid": grant.get("gid")}
-
-
-def _verbatim(data: bytes) -> dict[str, str]:
-    """The attributes of a template that renders exactly these bytes."""
-    text = data.decode(errors="replace")
-    if not data or "\0" in text or text.encode() != data:
-        return {"data": f'{{{{ base64Decode "{base64.b64encode(data).decode()}" }}}}'}
-    if "{{" not in text:
-        return {"data": text}
-    unused = next(word for number in range(len(text)) if (word := f"<unused{number or ''}") not in text)
-    return {"left_delimiter": unused, "data": text}

@@ -35,7 +35,7 @@ _COMMENTS = {
     "tls.auto": "The cluster's own CA issues and renews the certificate.",
     "http.networks": "The clients that may connect.",
     "http.loopback": "Also serve plain HTTP at 127.0.0.1, for local proxies and SSH tunnels.",
-    "plugin": "raw_exec runs programs as root, without isolation.",
+    'plugin "raw_exec"': "raw_exec runs programs as root, without isolation.",
 }
 
 
@@ -74,6 +74,10 @@ def not_inherited(config: AgentConfig) -> tuple[str, ...]:
 
 def render(command: str, settings: Mapping[str, Any]) -> str:
     """The text of the file."""
+    return MARK + _HEAD.format(command=command) + as_hcl(settings)
+
+
+def as_hcl(settings: Mapping[str, Any]) -> str:
     tree: dict[str, Any] = {}
     for path, value in settings.items():
         *blocks, key = path.split(".")
@@ -81,7 +85,7 @@ def render(command: str, settings: Mapping[str, Any]) -> str:
         for block in blocks:
             inner = inner.setdefault(block, {})
         inner[key] = value
-    return MARK + _HEAD.format(command=command) + "".join(f"{each}\n" for each in _lines(tree, ""))
+    return "".join(f"{each}\n" for each in _lines(tree, ""))
 
 
 def _lines(tree: dict[str, Any], above: str) -> Iterator[str]:
@@ -89,7 +93,7 @@ def _lines(tree: dict[str, Any], above: str) -> Iterator[str]:
     for at, (key, value) in enumerate(sorted(tree.items(), key=lambda each: isinstance(each[1], dict))):
         if isinstance(value, dict) and at:
             yield ""
-        if comment := _COMMENTS.get(above + key.partition(" ")[0]):
+        if comment := _COMMENTS.get(above + key):
             yield f"# {comment}"
         if isinstance(value, dict):
             yield f"{key} {{"

@@ -38,12 +38,14 @@ from daemon.model.vault import Vault
 _KILL_MIN_NS = 5_000_000_000
 #: and at most this long, on a node that sets no `max_kill_timeout`.
 KILL_TIMEOUT_MAX_S = 30
+#: the key in a job's `meta` with the edition of its Compose project.
+COMPOSE_META = "compose_edition"
 
 
 class VolumeMount(Wire, frozen=True, kw_only=True):
     """Where a volume of the group appears in a task."""
 
-    newer: ClassVar[dict[str, int]] = {"populate": 3, "selinux_label": 5}
+    newer: ClassVar[dict[str, int]] = {"populate": 3, "selinux_label": 5, "subpath": 5, "seed": 5}
 
     volume: str
     destination: str
@@ -52,6 +54,10 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
     #: not in Nomad: an empty volume gets the image's files.
     populate: bool = False
     selinux_label: str = ""
+    #: not in Nomad: the file or folder of the volume that is mounted.
+    subpath: str = ""
+    #: not in Nomad: a path below the task's directory; see daemon/model/seeds.py.
+    seed: str = ""
 
 
 class MountOptions(Wire, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
     number)."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5, "address": 5}
 
     label: str
     value: int = 0
@@ -23,6 +23,8 @@ class Port(Wire, frozen=True, kw_only=True):
     protocol: str = ""
     #: not in Nomad: it is mapped at all addresses, whatever the node's default is.
     all_addresses: bool = False
+    #: not in Nomad: it is only at this address, which its node must have.
+    address: str = ""
 
 
 class Segment(Wire, frozen=True, kw_only=True):
@@ -98,7 +100,7 @@ class Resources(Wire, frozen=True, kw_only=True):
 class AllocatedPort(Wire, frozen=True, kw_only=True):
     """A port of an allocation. Only a port that is not `static` may get another number."""
 
-    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5}
+    newer: ClassVar[dict[str, int]] = {"loopback": 3, "protocol": 4, "all_addresses": 5, "address": 5}
 
     label: str
     value: int
@@ -110,6 +112,7 @@ class AllocatedPort(Wire, frozen=True, kw_only=True):
     loopback: bool = False
     protocol: str = ""
     all_addresses: bool = False
+    address: str = ""
 
 
 class AllocatedDevice(Wire, frozen=True, kw_only=True):

@@ -36,6 +36,8 @@ UNFILLED = "unfilled"
 VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 #: the plugin that every node has.
 MKDIR = "mkdir"
+#: ends the name of the volume that is the folder of a Compose project.
+FOLDER_SUFFIX = "..folder"
 #: the kinds of operations, and the feature level that has added them and bindings.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
 OPERATIONS_SINCE = 4

@@ -357,6 +357,7 @@ class NodeAgent:
             reaches_leader=self._heartbeat.reaches_leader,
             is_cut_off=lambda: self._heartbeat.silent_s > EXPIRY_S,
             drained_namesake=self._allocations.drained_namesake,
+            allocations_of=self._allocations.of_job,
             has_run=self._allocations.has_run,
         )
 

@@ -139,6 +139,9 @@ class Allocations:
             and bool(shared_resource(old.group, [new.group]))
         )
 
+    def of_job(self, job: Job) -> list[AllocRunner]:
+        return [runner for runner in self.runners.values() if runner.placed.job.key == job.key]
+
     def has_run(self, placed: Placed, task: str) -> bool:
         """Whether this version of the job was deployed, or the task has started in it on this node."""
 

@@ -87,6 +87,14 @@ class Connections:
         else:
             await _relay(client, owned.enter_context(server), counters)
 
+    async def _connect_local(self, local: Endpoint, fallback: Endpoint | None) -> socket.socket:
+        try:
+            return await _connect(self._network, local)
+        except ConnectionRefusedError:
+            if fallback is None:
+                raise
+        return await _connect(self._network, fallback)
+
     async def _first(
         self, service: str, instances: list[Endpoint], connect: Callable[[Endpoint], Awaitable[S]]
     ) -> S:
@@ -134,7 +142,7 @@ class Connections:
             ):
                 raise Denied
             if listener.local is not None:
-                server = owned.enter_context(await _connect(self._network, listener.local))
+                server = owned.enter_context(await self._connect_local(listener.local, listener.fallback))
             else:
                 instances = self._routes.candidates(destination)
                 server = owned.enter_context(

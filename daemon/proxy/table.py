@@ -54,6 +54,8 @@ class Inbound(Wire, frozen=True, kw_only=True, tag=True):
     services: tuple[str, ...]
     #: where the service listens inside the allocation; None: at its own instances, behind a terminating gateway.
     local: Endpoint | None = None
+    #: tried if `local` refuses: some programs listen only at the address of their host name.
+    fallback: Endpoint | None = None
 
 
 class Routed(Inbound, frozen=True, kw_only=True, tag=True):

@@ -107,14 +107,14 @@ def _columns(
         return ()
     ranker = at.ranker
     asked = (*ranker.ports.static, *ranker.ports.dynamic)
-    kinds = {(port.host_network, port.loopback): port for port in asked}
+    kinds = {(port.host_network, port.loopback, port.address): port for port in asked}
     addresses = {kind: _addresses(at.plan.fleet, nodes, port) for kind, port in kinds.items()}
     return tuple(
         PortColumn(
             label=port.label,
             to=port.to,
             values=np.array([held[i].value for held in ports], dtype="<u2").tobytes(),
-            host_ips=addresses[port.host_network, port.loopback],
+            host_ips=addresses[port.host_network, port.loopback, port.address],
             static=i < len(ranker.ports.static),
             ignore_collision=port.ignore_collision,
         )

@@ -4,7 +4,7 @@ Theory: plugins.configblock decodes the block. It accepts blocks as maps or as l
 with its path. A key of Nomad's driver that encamp does not support is refused by name, never ignored.
 """
 
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 import msgspec
 
@@ -50,6 +50,8 @@ class TmpfsOptions(_Block, frozen=True, kw_only=True):
     size: int = 0
     #: The permissions, as a decimal number.
     mode: int = 0
+    #: Further options, separated by commas: `exec`, `uid=N` and `gid=N`.
+    options: Annotated[str, msgspec.Meta(pattern=r"^((exec|[ug]id=[0-9]{1,10})(,|$))*$")] = ""
 
 
 class MountBlock(_Block, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from plugins.docker_driver.mounts import (
     Resolve,
     as_it_is,
     task_mounts,
+    tmpfs_with_options,
 )
 from plugins.docker_driver.permissions import capabilities, check_privileges, refuse, security_options
 from plugins.docker_driver.settings import DockerSettings
@@ -52,6 +53,7 @@ _ENV_PATHS: Final = {
     "NOMAD_SECRETS_DIR": SECRETS_PATH,
     "NOMAD_UNIX_ADDR": f"unix://{SECRETS_PATH}/api.sock",
 }
+_ENGINE_STOP_S = 10
 
 
 def container_name(task_id: str) -> str:
@@ -97,6 +99,7 @@ def create_body(
     exposed, bindings = published_ports(task, config, mode)
     body: dict[str, Any] = {
         "Image": image,
+        **_stopping(task),
         "Env": [f"{key}={value}" for key, value in sorted(_environment(task, config).items())],
         "Labels": _labels(task, config, settings, node_id, node_name),
         "Tty": config.tty,
@@ -265,6 +268,7 @@ def _host_config(
     host: dict[str, Any] = {
         "Mounts": mounts,
         "Binds": binds,
+        "Tmpfs": tmpfs_with_options(config),
         "NetworkMode": mode,
         "PortBindings": bindings,
         "RestartPolicy": {"Name": "no"},
@@ -382,3 +386,13 @@ def _resources(
     if pids:
         resources["PidsLimit"] = pids
     return resources
+
+
+def _stopping(task: TaskConfig) -> dict[str, Any]:
+    """For a shutdown of the engine, whose own timeout is never shortened."""
+    found: dict[str, Any] = {}
+    if task.kill_signal:
+        found["StopSignal"] = task.kill_signal
+    if task.kill_timeout_s > _ENGINE_STOP_S:
+        found["StopTimeout"] = task.kill_timeout_s
+    return found

@@ -38,6 +38,8 @@ from plugins.docker_driver.facts import (
     stats_of,
     unhealthy,
 )
+from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
+from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, Identities
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.logpump import LogPump
@@ -86,6 +88,7 @@ class DockerDriver(Driver):
 
     def __init__(self, context: DriverContext) -> None:
         super().__init__(context)
+        self._identities = Identities(lambda: self.settings.volumes.allowed_paths)
         self.settings = self.read_settings(context.config)
         tls = self.settings.tls
         url = self.settings.endpoint or default_endpoint()
@@ -179,6 +182,9 @@ class DockerDriver(Driver):
             found["driver.docker.volumes.enabled"] = "true"
         elif self.settings.volumes.allowed_paths:
             found["driver.docker.volumes.allowed_paths"] = ",".join(self.settings.volumes.allowed_paths)
+        found[GRANTS_ATTRIBUTE] = grants_of(self.settings)
+        if path and self.settings.volumes.allowed_paths:
+            found[IDENTITIES_ATTRIBUTE] = await self._identities.current()
         return Fingerprint(attributes=found, description="Healthy")
 
     async def _paused_allocations(self) -> list[str]:

@@ -25,7 +25,7 @@ from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import exposed_port, start_error
 from plugins.docker_driver.images import Images
-from plugins.docker_driver.mounts import keep_anonymous, mount_targets
+from plugins.docker_driver.mounts import keep_anonymous, mount_targets, take_read_only_fills
 from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
@@ -230,6 +230,8 @@ class Launcher:
                 await self._keep_anonymous(name, task, body)
             elif task.resumes is not None:
                 await self._inherit_volumes(task.resumes.state["container_id"], body["HostConfig"])
+            if fills := take_read_only_fills(body["HostConfig"]):
+                await self._fill(image_id, fills)
             if selinux.is_enabled(info):
                 anonymous = [mount["Target"] for mount in body["HostConfig"]["Mounts"] if mount not in bound]
                 selinux.label_mounts(body["HostConfig"], task, anonymous)
@@ -241,6 +243,15 @@ class Launcher:
             self._making.discard(name)
         await self.parent.started(container_id, body["HostConfig"])
         return container_id
+
+    async def _fill(self, image_id: str, mounts: list[dict[str, Any]]) -> None:
+        """The engine copies an image's files when it creates a container. This one never starts."""
+        body = {"Image": image_id, "Cmd": ["-"], "HostConfig": {"Mounts": mounts, "NetworkMode": "none"}}
+
+        def create_and_remove(client: Any) -> None:
+            client.remove_container(client.create_container_from_config(body)["Id"], v=True)
+
+        await self.engine.call(create_and_remove)
 
     async def _inherit_volumes(self, paused_id: str, host: dict[str, Any]) -> None:
         """Keep what the paused container has in its image's VOLUMEs. The new container's own mounts take precedence."""

@@ -19,10 +19,12 @@ from pathlib import PurePosixPath
 from typing import Any, Final
 from urllib.parse import quote
 
+from msgspec.structs import replace
+
 from plugins.docker_driver.config import DockerConfig, MountBlock
 from plugins.docker_driver.permissions import refuse
 from plugins.docker_driver.settings import DockerSettings
-from plugins.driver import DriverError, TaskConfig
+from plugins.driver import DriverError, Mount, TaskConfig
 from plugins.folder import Folder
 
 #: where images written for Nomad expect these directories.
@@ -84,12 +86,16 @@ def task_mounts(
         propagation = (
             "" if mount.propagation == "private" else mount.propagation
         )  # the default of a volume_mount
-        if mount.populate and is_empty(mount.host_path):
+        if mount.subpath:
+            source = _subpath(task, mount, settings, (resolve, hold))
+            mounts.append(_bind(source, mount.task_path, read_only, propagation))
+        elif mount.populate and is_empty(mount.host_path):
             mounts.append(_populated(mount.host_path, mount.task_path, read_only))
         else:
             mounts.append(_bind(mount.host_path, mount.task_path, read_only, propagation))
     for block in (*config.mount, *config.mounts):
-        mounts.append(_mount(task, block, settings, (resolve, hold)))
+        if block.target not in tmpfs_with_options(config):
+            mounts.append(_mount(task, block, settings, (resolve, hold)))
     binds += [_volume(task, text, config, settings, (resolve, hold)) for text in config.volumes]
     _refuse_doubles(mounts, binds)
     if shows_names and task.network is not None:
@@ -97,6 +103,48 @@ def task_mounts(
         taken = mount_targets(mounts, binds)
         mounts += [_bind(source, target) for target, source in names.items() if target not in taken]
     return mounts, binds
+
+
+def _subpath(task: TaskConfig, mount: Mount, settings: DockerSettings, ways: tuple[Resolve, Hold]) -> str:
+    """A link that leaves the volume counts as a host path. Raises: DriverError, OSError."""
+    resolve, hold = ways
+    root = resolve(mount.host_path)
+    real = PurePosixPath(resolve(f"{root}/{mount.subpath}"))
+    if not real.is_relative_to(root):
+        what = f"mount of {mount.task_path}: {mount.subpath} is a link that leaves its volume"
+        # a task may have planted it, so `enabled` is not enough
+        strict = replace(settings, volumes=replace(settings.volumes, enabled=False))
+        return _host_path(task, str(real), what, strict, ways, read_only=mount.read_only)
+    parts = real.relative_to(root).parts
+    if not os.path.lexists(real):
+        with Folder.at(root) as top:
+            top.reach(parts, make=0o755).close()
+    return hold(root, "/".join(parts), False)
+
+
+def tmpfs_with_options(config: DockerConfig) -> dict[str, str]:
+    """The engine's `Tmpfs`, because its `Mounts` take only a size and a mode."""
+    found = {}
+    for block in (*config.mount, *config.mounts):
+        if (given := block.tmpfs_options) is not None and given.options:
+            options = ["ro" if block.readonly else "rw", given.options.rstrip(",")]
+            if given.size:
+                options.append(f"size={given.size}")
+            if given.mode:
+                options.append(f"mode={given.mode:o}")
+            found[block.target] = ",".join(options)
+    return found
+
+
+def take_read_only_fills(host: dict[str, Any]) -> list[dict[str, Any]]:
+    """The engine refuses to fill a read-only mount. Makes those binds, and returns them in their writable form."""
+    fills = []
+    for at, mount in enumerate(host["Mounts"]):
+        if mount["Type"] == "volume" and "Source" not in mount and mount["ReadOnly"]:
+            fills.append(mount | {"ReadOnly": False})
+            source = mount["VolumeOptions"]["DriverConfig"]["Options"]["device"]
+            host["Mounts"][at] = _bind(source, mount["Target"], read_only=True)
+    return fills
 
 
 def _bind(source: str, target: str, read_only: bool = False, propagation: str = "") -> dict[str, Any]:

@@ -34,12 +34,16 @@ def _plain(names: list[str] | tuple[str, ...]) -> set[str]:
     return {name.lower().removeprefix("cap_") for name in names}
 
 
+def refused_capabilities(config: DockerConfig, settings: DockerSettings) -> set[str]:
+    allowed = _plain(settings.allow_caps)
+    return set() if "all" in allowed else _plain(config.cap_add) - allowed
+
+
 def capabilities(config: DockerConfig, settings: DockerSettings) -> tuple[list[str], list[str]]:
     """Capabilities to add and to drop. Raises DriverError when one is asked for that is not allowed."""
     allowed, add, drop = _plain(settings.allow_caps), _plain(config.cap_add), _plain(config.cap_drop)
     everything = "all" in allowed
-    missing = set() if everything else add - allowed
-    if missing:
+    if missing := refused_capabilities(config, settings):
         names = ", ".join(sorted(missing))
         raise refuse(f"cap_add requests capabilities that are not allowed: {names}", "allow_caps")
     if "all" in add:
@@ -54,17 +58,24 @@ def _plain_option(option: str) -> str:
     return option if "=" in option else option.replace(":", "=", 1)
 
 
-def _check_options(config: DockerConfig, settings: DockerSettings) -> None:
+def refused_options(config: DockerConfig, settings: DockerSettings) -> list[str]:
     if settings.allow_privileged:
-        return
+        return []
     allowed = (*_HARMLESS_OPTIONS, *settings.allow_security_opt)
-    for option in map(_plain_option, config.security_opt):
-        if option not in allowed and not any(fnmatchcase(option, pattern) for pattern in allowed):
-            # a profile can be a page of JSON
-            short = option if len(option) < 80 else f"{option[:77]}..."
-            raise refuse(
-                f"security_opt {short!r} is not allowed on this node", f"allow_security_opt = ['{short}']"
-            )
+    return [
+        option
+        for option in map(_plain_option, config.security_opt)
+        if option not in allowed and not any(fnmatchcase(option, pattern) for pattern in allowed)
+    ]
+
+
+def _check_options(config: DockerConfig, settings: DockerSettings) -> None:
+    if refused := refused_options(config, settings):
+        # a profile can be a page of JSON
+        short = refused[0] if len(refused[0]) < 80 else f"{refused[0][:77]}..."
+        raise refuse(
+            f"security_opt {short!r} is not allowed on this node", f"allow_security_opt = ['{short}']"
+        )
 
 
 def security_options(config: DockerConfig) -> list[str]:

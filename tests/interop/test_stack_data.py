@@ -30,11 +30,12 @@ services:
     restart: "${RESTART:-always}"
     command: ${COMMAND:-sleep 9999}
     environment: {VERSION: "${VERSION:-1}"}
-    volumes: [/anonymous, "named:/secrets", "./data:/relative", "$HOST:/host"]
+    volumes: [/anonymous, "named:/secrets", "./data:/relative", "./file:/single/log", "$HOST:/host"]
     depends_on: {db: {condition: service_healthy}}
 volumes: {named: }
+--- file
 """
-PLACES = "/anonymous /secrets /relative /host"
+PLACES = "/anonymous /secrets /relative /single /host"
 
 
 @pytest.fixture(autouse=True)
@@ -50,7 +51,7 @@ def add(site, word):
 
 def has(site, words):
     site.expect(words, site.sh, "shop/db", "psql -h db -Atc \"select string_agg(w, '') from t\"")
-    site.expect(words * 4, site.sh, "shop/app", f"for each in {PLACES}; do cat $each/log; done")
+    site.expect(words * 5, site.sh, "shop/app", f"for each in {PLACES}; do cat $each/log; done")
 
 
 @compared

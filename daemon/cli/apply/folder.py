@@ -42,6 +42,7 @@ from daemon.model.volume import DynamicVolume
 
 if TYPE_CHECKING:
     from daemon.compose.edition import Deployed
+    from daemon.compose.project import Options
     from daemon.compose.read import ComposeResult
 
 _SPEC = re.compile(rf"(.+)\.({'|'.join(NAMED)}|volume)\.(?:hcl|json)")
@@ -74,6 +75,8 @@ class Folder:
     _errors: list[str] = field(default_factory=list, init=False)
     _warnings: list[Diagnostic] = field(default_factory=list, init=False)
     _left_out: list[Path] = field(default_factory=list, init=False)
+    #: the real paths that services write to, with their Compose files.
+    _mounted: dict[Path, Path] = field(default_factory=dict, init=False)
     #: the files and folders that have yielded no resource.
     _passed: list[Path] = field(default_factory=list, init=False)
 
@@ -136,7 +139,7 @@ class Folder:
         return keys, self.unread()
 
     def _all(self) -> Iterator[tuple[Resource, Path]]:
-        files = list(self._files())
+        files = [file for file in list(self._files()) if not self._is_data(file)]
         included = {path for file in files for path in self._includes(file)}
         for file in files:
             found = []
@@ -160,7 +163,10 @@ class Folder:
         count = 0
         self._check_inside(self.path)
         for folder, below, names in os.walk(self.path, onerror=fail):
-            below[:] = sorted(each for each in below if not each.startswith("."))
+            for name in filter(_COMPOSE.fullmatch, names):
+                self._note_mounts(Path(folder, name))
+            visible = (each for each in below if not each.startswith("."))
+            below[:] = sorted(each for each in visible if not self._is_data(Path(folder, each)))
             self._passed += filter(Path.is_symlink, (Path(folder, each) for each in below))
             if not below and all(each.startswith(".") for each in names):
                 self._passed.append(Path(folder))
@@ -169,6 +175,25 @@ class Folder:
                     f"{self.path} has more than {FILES_MAX} files; name a folder with only the job files"
                 )
             yield from (Path(folder, each) for each in sorted(names) if not each.startswith("."))
+
+    def _note_mounts(self, file: Path) -> None:
+        """Whoever can upload a file to a service must not declare jobs. No service writes to a watcher's checkout."""
+        from daemon.compose.read import written_paths
+
+        if not self.root:
+            with suppress(InvalidInput, OSError):
+                paths = written_paths(self._data(file), str(file), self._compose_options(file, ""))
+                self._mounted.update(dict.fromkeys(paths, file))
+
+    def _is_data(self, path: Path) -> bool:
+        """Whether a service may have written it. A mount with the project's own file in it cannot be told apart."""
+        real = Path(os.path.realpath(path))
+        files = {self._mounted[each]: each for each in (real, *real.parents) if each in self._mounted}
+        if not any(not file.resolve().is_relative_to(mounted) for file, mounted in files.items()):
+            return False
+        # it may have declared something before it was mounted, which must not be pruned
+        self._passed.append(path)
+        return True
 
     def _check_inside(self, path: Path) -> None:
         if not is_inside(path, self.root):
@@ -254,17 +279,21 @@ class Folder:
         return frozenset()
 
     def _read_compose(self, file: Path, name: str) -> ComposeResult:
-        from daemon.compose.project import Options
         from daemon.compose.read import read_compose
+
+        options = self._compose_options(file, name)
+        return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
+
+    def _compose_options(self, file: Path, name: str) -> Options:
+        from daemon.compose.project import Options
 
         override = file.with_suffix(f".override{file.suffix}")
         overrides = [str(override)] if os.path.lexists(override) else []
         # one name for all projects of the folder would merge them
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
-        options = Options(
+        return Options(
             overrides, default_name=name, environment=environment, root=self.root, finds_overrides=True
         )
-        return read_compose(self._data(file), str(file), options, self._deployed if self.session else None)
 
     def _deployed(self, namespace: str, name: str) -> Deployed:
         from daemon.cli.compose_update import deployed
@@ -283,7 +312,14 @@ class Folder:
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
         # to Compose, a service without `replicas` has one
-        declared.is_project, declared.uncounted = True, ()
+        declared.uncounted = ()
+        declared.project = result.needs
+        is_exposed = any(self._mounted.get(folder) == file for folder in file.resolve().parents)
+        if is_exposed and result.needs.place.directory == str(file.resolve().parent):
+            raise InvalidInput(
+                f"{file}: a service writes to the folder of this file, so it could declare jobs; add :ro, mount "
+                "only a subfolder, or use `encamp job run`"
+            )
         if self.root:
             # a commit must not run its Dockerfile on the watcher's machine
             self._check(

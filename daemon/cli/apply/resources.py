@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
+import os
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import asdict, replace
@@ -24,11 +26,12 @@ from daemon.cli.session import Session
 from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
 from daemon.model.enums import JobType
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
-from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, node_changes
+from daemon.model.seeds import SEEDED_SUFFIX, writable_copies
+from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, anonymous_name, node_changes
 
 if TYPE_CHECKING:
     from daemon.compose.storage import Needs
@@ -217,6 +220,10 @@ class HostVolume(Resource):
     beside: tuple[str, ...] = ()
     #: the id of that project's job, if it is colocated.
     job_id: str = ""
+    #: a file or folder of that project with which it is filled.
+    upload: str = ""
+    #: it takes over files from the project's allocations, even from stopped ones.
+    inherits: bool = False
 
     def merged(self, other: HostVolume) -> HostVolume:
         """Of two declarations, a volume file wins. One that only adds a backup block leaves the rest to the project."""
@@ -244,7 +251,13 @@ class HostVolume(Resource):
         with suppress(PermissionDenied):
             pages = session.pages(ALLOC_LIST, job=self.job_id, **self.key.at(session)) if self.job_id else ()
             return next(
-                (each.node_id for page in pages for each in page.allocations if not each.terminal), ""
+                (
+                    each.node_id
+                    for page in pages
+                    for each in page.allocations
+                    if self.inherits or not each.terminal
+                ),
+                "",
             )
         return ""
 
@@ -256,7 +269,7 @@ class HostVolume(Resource):
         if self.spec is None:
             return Difference()
         found = self._own(session)
-        if found is None:
+        if found is None or (self.upload and found.is_unfilled):
             return Difference(CREATE)
         return _changed(
             found,
@@ -270,13 +283,39 @@ class HostVolume(Resource):
         """Wait until it is ready."""
         assert self.spec is not None
         found, spec = self._own(session), self.spec
-        if self.beside:
-            nodes = (each.node_id for each in self._all(session) if each.name in self.beside)
-            spec = replace(spec, node_id=next(nodes, "") or self._node_of_job(session))
-        volume_command.put_host_volume(
-            session, replace(spec, id=(found or spec).id), self.key.namespace, is_new=found is None
-        )
+        if self.beside and found is not None:
+            host_path = "" if found.plugin_id else found.host_path
+            spec = replace(
+                spec,
+                node_id=found.node_id,
+                plugin_id=found.plugin_id,
+                parameters=found.parameters,
+                host_path=host_path,
+            )
+        elif self.beside:
+            spec = replace(
+                spec, node_id=spec.node_id or self._node_of_project(session), is_unfilled=bool(self.upload)
+            )
+        spec = replace(spec, id=(found or spec).id)
+        if found is None or not found.is_unfilled or not self.upload:
+            volume_command.put_host_volume(session, spec, self.key.namespace, is_new=found is None)
+        if self.upload and (found is None or found.is_unfilled):
+            from daemon.cli.compose_data import archive_of
+            from daemon.cli.volume_archives import upload
+
+            upload(session, spec.id, archive_of(self.upload), namespace=self.key.namespace)
         return 0
+
+    def _node_of_project(self, session: Session) -> str:
+        """ "": the servers choose. Raises: Conflict."""
+        assert self.spec is not None
+        nodes = (each.node_id for each in self._all(session) if each.name in self.beside)
+        node_id = next(nodes, "") or self._node_of_job(session)
+        if not (node_id or self.spec.plugin_id):
+            raise Conflict(
+                f"the node with {self.spec.host_path} is unknown; run the project once without `backup`"
+            )
+        return node_id
 
 
 @dataclass(repr=False)
@@ -317,7 +356,8 @@ class DeclaredJob(Resource):
     is_written: bool = False
     #: the evaluation of that write, until it is known to have ended.
     eval_id: str = ""
-    is_project: bool = False
+    #: of a Compose project.
+    project: Needs | None = None
     #: of a Compose project for which the user's engine is used, and the images that `build` has changed.
     local: Needs | None = None
     built: dict[str, bool] = dataclasses.field(default_factory=dict)
@@ -332,10 +372,20 @@ class DeclaredJob(Resource):
 
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
         """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
-        if self.is_project:
+        if self.project is not None:
+            from daemon.cli.compose_data import check_edits
+            from daemon.cli.compose_local import require_settings
             from daemon.cli.compose_update import pull_first
 
-            self.job = pull_first(session, self.job, meanwhile, self.built)
+            require_settings(session, self.job, self.project)
+            check_edits(session, self.job, self.project)
+            marked = pull_first(session, self.job, meanwhile, self.built)
+            if marked != self.job and self.project.successor is not None:
+                raise Conflict(
+                    f'new images would replace the containers of "{self.job.id}", which an earlier version has '
+                    "deployed; update it once with `encamp job run`, which keeps their files"
+                )
+            self.job = marked
 
     @property
     def keys(self) -> tuple[Key, ...]:
@@ -424,14 +474,43 @@ def project_volume(job: Job, name: str) -> DynamicVolume:
     )
 
 
+def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
+    volume = replace(project_volume(job, name), backup=needs.backup, node_id=needs.place.node_id)
+    if name == needs.place.volume:
+        path = os.path.normpath(needs.place.directory)
+        return replace(volume, plugin_id="", host_path=path, parameters={}, constraints=())
+    if name not in needs.volumes or name.endswith(SEEDED_SUFFIX):
+        # only the agent and the engine need to enter it
+        return replace(volume, parameters={})
+    source = Path(needs.sources[name])
+    if source.is_absolute() and source.is_dir():
+        facts = source.stat()
+        access = {"uid": str(facts.st_uid), "gid": str(facts.st_gid), "mode": f"{facts.st_mode & 0o777:04o}"}
+        return replace(volume, parameters=access)
+    return volume
+
+
 def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
     """The volumes and variables of a Compose project."""
-    for name, is_own in needs.volumes.items():
+    from daemon.compose.folders import Filling
+
+    names = dict(needs.volumes)
+    if needs.backup is not None:
+        groups = (group for group in job.task_groups if group.keep_anonymous_volumes and job.colocate)
+        names |= {anonymous_name(job.id, group.name): True for group in groups}
+    homes = {home.volume: home for home in needs.homes.values()}
+    before = needs.deployed_job.task_groups if needs.deployed_job is not None else ()
+    has_copies = any(any(writable_copies(task)) for group in before for task in group.tasks)
+    # a folder is registered where the other volumes are
+    for name in sorted(names, key=lambda name: name == needs.place.volume and not needs.place.node_id):
+        home = homes.get(name)
         yield HostVolume(
             Key("volume", region, job.namespace, name),
-            project_volume(job, name) if is_own else None,
-            tuple(needs.volumes),
-            job.id if job.colocate else "",
+            _own_volume(job, needs, name) if names[name] else None,
+            beside=(*names, *(anonymous_name(job.id, group.name) for group in before if job.colocate)),
+            job_id=job.id if job.colocate or has_copies else "",
+            upload=str(home.path) if home is not None and home.filling is Filling.UPLOAD else "",
+            inherits=has_copies,
         )
     for path, items in needs.variables.items():
         yield Secrets(Key("variable", region, job.namespace, path), items)

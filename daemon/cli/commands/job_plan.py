@@ -16,6 +16,7 @@ from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import plan as view
+from daemon.model.errors import Conflict
 from daemon.model.job import Job, TaskGroup
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ FAILED = 255
 
 @command("plan", example="encamp job plan web.hcl", error_code=FAILED)
 @job_file.file_options
+@job_file.discard_option
 @option("-diff/-no-diff", "diff", default=True, help="Show the changes to the job. Default: yes.")
 @option("-json-output", is_flag=True, help="Print the result as JSON.")
 @verbose_option
@@ -71,8 +73,12 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
 def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     """What `job run` would write before it submits a Compose file, each with the action."""
     from daemon.cli.apply.resources import needed
-    from daemon.cli.compose_local import warn_of_docker_volumes
+    from daemon.cli.compose_local import require_settings, warn_of_docker_volumes
 
+    try:
+        require_settings(session, job, needs)
+    except Conflict as refusal:
+        session.console.note(f"`job run` would fail: {refusal.message}")
     warn_of_docker_volumes(session, needs)
     return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -25,6 +25,8 @@ from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
 
+if TYPE_CHECKING:
+    from daemon.compose.storage import Needs
 _ROUTES_S = 20.0
 
 REGISTER_S = 30.0
@@ -66,13 +68,27 @@ FOLLOW_S = 24 * 3600.0
     "-adopt", is_flag=True, help="Compose: take over the project and a copy of its data from Docker Compose."
 )
 @option("-build", is_flag=True, help="Compose: build images even if your engine has them.")
+@job_file.discard_option
+@option(
+    "-prefer",
+    type=click.Choice(["folder", "service"]),
+    help="Compose: whose version to use of a mounted file that both have changed.",
+)
 @option("-yes", is_flag=True, help="With -adopt: do not ask for confirmation.")
 @option("-output", is_flag=True, help="Print the job as JSON, and do not submit it.")
 @option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
 @click.pass_context
 def run(
-    ctx: click.Context, /, file: str, output: bool, adopt: bool, build: bool, yes: bool, **wishes: Any
+    ctx: click.Context,
+    /,
+    file: str,
+    output: bool,
+    adopt: bool,
+    build: bool,
+    yes: bool,
+    prefer: str | None,
+    **wishes: Any,
 ) -> int:
     """Submit a job file or a Compose file, and follow the job until it has reached the requested state.
 
@@ -92,7 +108,7 @@ def run(
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
     if adopt and (wishes["detach"] or output):
         raise InvalidInput("-adopt must see the job become healthy; leave out -detach and -output")
-    given |= {"adopts": adopt}
+    given |= {"adopts": adopt, "discards": wishes.pop("discards")}
     job, source, needs = job_file.load(console, settings, file=file, is_offline=output, **given)
     if build and not (needs and needs.builds):
         console.warn("-build has no effect: the file has no image to build")
@@ -107,21 +123,34 @@ def run(
             adoption.confirm(yes=yes)
             return adoption.run(source, lambda each: _submit(session, each, source, **wishes), build=build)
         if needs is not None:
-            from daemon.cli.apply.resources import needed
-            from daemon.cli.compose_local import (
-                provide_images,
-                require_not_in_compose,
-                warn_of_docker_volumes,
-            )
-            from daemon.cli.compose_update import pull_first
-
-            require_not_in_compose(session, job, needs)
-            warn_of_docker_volumes(session, needs)
-            job = pull_first(session, job, built=provide_images(session, job, needs, always=build))
-            for each in needed(job, needs):
-                if each.compare(session).action:
-                    each.write(session)
+            job, source = _prepare_project(session, job, source, needs, build=build, prefer=prefer or "")
         return _submit(session, job, source, **wishes)
+
+
+def _prepare_project(
+    session: Session, job: Job, source: JobSource, needs: Needs, *, build: bool, prefer: str
+) -> tuple[Job, JobSource]:
+    """Provide what a Compose project needs besides its job. Returns what to submit."""
+    from msgspec.structs import replace
+
+    from daemon.cli import compose_data, compose_local, compose_update
+    from daemon.cli.apply.resources import needed
+
+    compose_local.require_settings(session, job, needs)
+    compose_local.require_not_in_compose(session, job, needs)
+    compose_local.warn_of_docker_volumes(session, needs)
+    compose_data.check_edits(session, job, needs, prefer)
+    built = compose_local.provide_images(session, job, needs, always=build)
+    marked = compose_update.pull_first(session, job, built=built)
+    if marked != job and needs.successor is not None:
+        successor, source, needs = needs.successor
+        marked = compose_update.with_revisions(replace(job, task_groups=successor.task_groups), marked)
+    for each in needed(marked, needs):
+        if each.compare(session).action:
+            each.write(session)
+            if each.key.kind == "variable" and needs.deployed:
+                session.console.note(f"The {each.key} has changed, so its services restart shortly.")
+    return marked, source
 
 
 def _submit(

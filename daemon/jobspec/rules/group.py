@@ -20,6 +20,7 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
 from daemon.jobspec.rules.volumes import VOLUME_NAME
+from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
@@ -285,6 +286,16 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
     report.need(not port.loopback or alias in ("", "default"), "loopback", "loopback excludes a host_network")
     good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
     report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')
+    if port.address:
+        parsed = parse_ip_without_zone(port.address)
+        report.need(
+            parsed is not None and str(parsed) == port.address,
+            "address",
+            "address must be an IP address in its shortest form",
+        )
+        report.need(network.is_own, "address", 'address requires mode = "bridge", or a CNI network')
+        is_alone = alias in ("", "default") and not (port.loopback or port.all_addresses)
+        report.need(is_alone, "address", "address excludes host_network, loopback and all_addresses")
     if port.all_addresses:
         report.need(
             network.is_own, "all_addresses", 'all_addresses requires mode = "bridge", or a CNI network'

@@ -198,6 +198,23 @@ def _check_mounts(task: Task, group: TaskGroup, report: Report) -> None:
             inner.need(mount.propagation_mode in ("", "private"), "propagation_mode", message)
         one_of(inner, "propagation_mode", mount.propagation_mode or "private", _PROPAGATION)
         one_of(inner, "selinux_label", mount.selinux_label or "z", ("z", "Z"))
+        if mount.subpath:
+            inner.need(
+                _is_inner_path(mount.subpath), "subpath", "subpath must be a relative path without . or .."
+            )
+            inner.need(
+                task.driver in ("docker", "podman"), "subpath", "subpath needs the driver docker or podman"
+            )
+        if mount.seed:
+            is_local = _is_inner_path(mount.seed) and mount.seed.startswith("local/")
+            inner.need(is_local, "seed", "seed must be a path below local/")
+            inner.need(
+                mount.subpath.split("/")[0] == "data", "seed", 'seed needs subpath = "data", or one below it'
+            )
+
+
+def _is_inner_path(path: str) -> bool:
+    return "\0" not in path and {"", ".", ".."}.isdisjoint(path.split("/"))
 
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")

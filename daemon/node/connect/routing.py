@@ -35,7 +35,8 @@ def member_of(placed: Placed, texts: Interpolator) -> Member:
         host, port = _bound(placed, label)
         own = identity(placed.alloc.namespace, backend_name(*placed.job.key))
         local = Endpoint(host="127.0.0.1", port=inner_port(placed, label.removeprefix(PORT_PREFIX)))
-        listeners.append(Routed(host=host, port=port, services=(own,), local=local))
+        fallback = Endpoint(host=placed.network.address, port=local.port) if placed.network else None
+        listeners.append(Routed(host=host, port=port, services=(own,), local=local, fallback=fallback))
     return Member(network=placed.network.namespace if placed.network else "", listeners=_merged(listeners))
 
 

@@ -108,6 +108,7 @@ def _mount(
         flags=tuple(each for each in request.mount_flags if each in MOUNT_FLAGS and each not in ("ro", "rw")),
         propagation=propagation,
         populate=mount.populate,
+        subpath=mount.subpath,
         selinux_label=mount.selinux_label or ("z" if isinstance(volume, CreatedVolume) else ""),
     )
 

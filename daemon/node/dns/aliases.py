@@ -9,17 +9,19 @@ that share one with it. Its own job's names come first, so another job cannot ta
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from daemon.model.base import Wire
 from daemon.node.dns.lookup import Lookup
+from daemon.node.network.etc import forwarders
 from daemon.node.services.loopback import substituted
 
 if TYPE_CHECKING:
     from daemon.model.job import Job, TaskGroup
     from daemon.model.resources import Segment
     from daemon.node.runner.alloc_runner import AllocRunner
+    from daemon.node.runner.taskconfig import Placed
 
 
 class JobAliases(Wire, frozen=True, kw_only=True):
@@ -34,6 +36,9 @@ class JobAliases(Wire, frozen=True, kw_only=True):
     names: dict[str, tuple[str, ...]] = {}
     #: the clients cannot reach other machines, so their queries must not either.
     is_internal: bool = False
+    #: for one client with name servers of its own: those, and the path of the namespace from which they are asked.
+    servers: tuple[str, ...] = ()
+    network: str = ""
 
 
 class Aliases:
@@ -61,16 +66,21 @@ class Aliases:
             found.append(_of_job(own))
             asking = (at for at in own if client in ("", at) and _segments(own[at].placed.group))
             found += [_of_member(at, own, jobs.values()) for at in asking]
+            found += [_with_servers(at, own[at].placed) for at in own if client in ("", at)]
         return tuple(
-            each for each in found if (each.names or each.is_internal) and client in ("", *each.clients)
+            each
+            for each in found
+            if (each.names or each.is_internal or each.servers) and client in ("", *each.clients)
         )
 
-    async def find(self, client: str, name: str, substitutes: Mapping[str, str]) -> list[str] | None:
-        """The addresses of a name for the allocation at the address `client`; None: its job has no such alias."""
-        known = self.of_jobs(client)
+    async def find(
+        self, known: Sequence[JobAliases], name: str, substitutes: Mapping[str, str]
+    ) -> list[str] | None:
+        """The addresses of a name for a client that has these aliases; None: it is none of them."""
         job = next((each for each in known if name in each.names), None)
         if job is None:
-            return [] if any(each.is_internal for each in known) else None
+            is_cut_off = any(each.is_internal for each in known) and not any(each.servers for each in known)
+            return [] if is_cut_off else None
         if job.is_colocated:
             return list(job.names[name])
         found = [
@@ -81,6 +91,17 @@ class Aliases:
         ]
         usable = [each for each in found if each.is_usable] or found
         return list({each.address for each in substituted(tuple(usable), substitutes)})
+
+
+def _with_servers(client: str, placed: Placed) -> JobAliases:
+    assert placed.network is not None
+    return JobAliases(
+        namespace=placed.job.namespace,
+        job_id=placed.job.id,
+        clients=(client,),
+        servers=forwarders(placed.job, placed.group.networks[0], placed.network.name_server),
+        network=placed.network.namespace,
+    )
 
 
 def _of_job(own: Mapping[str, AllocRunner]) -> JobAliases:

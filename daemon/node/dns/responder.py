@@ -237,12 +237,9 @@ class Responder:
                 if self.consul is not None and (address := question.reversed_address):
                     return question.pointer(await self.consul.node_at(address))
                 return question.refusal()
-            if self._aliases is not None and not depth:
-                own = await self._aliases.find(client, question.name, port.substitutes)
-                if own is not None:
-                    self.is_used.set()
-                    return question.addresses(random.sample(own, len(own)))
-            return await self._upstream.forward(query, is_stream=is_stream) or question.failure()
+            return await self._answer_foreign(
+                question, query, "" if depth else client, port, is_stream=is_stream
+            )
         self.is_used.set()
         now_s = asyncio.get_running_loop().time
         expiry = Expiry(now_s() + TTL_S)
@@ -261,6 +258,24 @@ class Responder:
         if not (is_stream or depth):
             self._recent.keep(port, query, answers, now_s(), expiry.at_s)
         return answers.answer(query)
+
+    async def _answer_foreign(
+        self, question: Question, query: bytes, client: str, port: Port, *, is_stream: bool
+    ) -> bytes:
+        """For a name outside our zones. `client`: whose aliases and name servers count; "": nobody's."""
+        servers: tuple[str, ...] = ()
+        network = ""
+        if self._aliases is not None and client:
+            known = self._aliases.of_jobs(client)
+            own = await self._aliases.find(known, question.name, port.substitutes)
+            if own is not None:
+                self.is_used.set()
+                return question.addresses(random.sample(own, len(own)))
+            if chosen := next((each for each in known if each.servers), None):
+                servers, network = chosen.servers, chosen.network
+        return (
+            await self._upstream.forward(query, servers, network, is_stream=is_stream) or question.failure()
+        )
 
     async def _answers(
         self, question: Question, wanted: Sequence[ServiceInstance], client: str, port: Port, depth: int

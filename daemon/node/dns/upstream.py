@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import closing
+from collections.abc import Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from daemon.node.network.etc import read_resolver
+from plugins.syscalls import CLONE_NEWNET, setns
 
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
@@ -30,20 +32,26 @@ class Upstream:
         #: the addresses at whose port 53 the agent itself answers; the machine's resolver may name them.
         self.own: set[str] = set()
 
-    async def forward(self, query: bytes, *, is_stream: bool) -> bytes | None:
-        """The first useful answer, else the last failure; None when no server answers."""
+    async def forward(
+        self, query: bytes, chosen: Sequence[str] = (), network: str = "", *, is_stream: bool
+    ) -> bytes | None:
+        """The first useful answer, else the last failure; None when no server answers.
+
+        `chosen`: in place of the machine's servers. They are asked from the namespace `network`, with its rules.
+        """
         try:
-            listed = read_resolver(RESOLVER.read_text(errors="replace")).servers[:_SERVERS_MAX]
+            listed = chosen or read_resolver(RESOLVER.read_text(errors="replace")).servers
         except OSError:
             return None
-        servers = [each for each in listed if each not in self.own]
+        # as in the C library, the default is a server on this machine
+        servers = [each for each in listed[:_SERVERS_MAX] or ("127.0.0.1",) if each not in self.own]
         now_s = asyncio.get_running_loop().time()
         self._penalized_until_s = {each: at for each, at in self._penalized_until_s.items() if at > now_s}
         failure = None
         for server in sorted(servers, key=self._penalized_until_s.__contains__):
             try:
                 async with asyncio.timeout(_TIMEOUT_S):
-                    answer = await (_over_tcp if is_stream else _over_udp)(server, query)
+                    answer = await (_over_tcp if is_stream else _over_udp)(server, query, network)
             except (OSError, EOFError):
                 self._penalized_until_s[server] = now_s + _PENALTY_S
                 continue
@@ -54,18 +62,34 @@ class Upstream:
         return failure
 
 
-async def _over_udp(server: str, query: bytes) -> bytes:
+async def _over_udp(server: str, query: bytes, network: str) -> bytes:
     loop = asyncio.get_running_loop()
     # a new port for each query, so that nobody can guess where to send a forged answer
-    with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as udp:
-        udp.setblocking(False)
+    with _socket(server, socket.SOCK_DGRAM, network) as udp:
         await loop.sock_connect(udp, (server, _PORT))
         await loop.sock_sendall(udp, query)
         return await loop.sock_recv(udp, 65535)
 
 
-async def _over_tcp(server: str, query: bytes) -> bytes:
-    reader, writer = await asyncio.open_connection(server, _PORT)
+def _socket(server: str, kind: int, network: str) -> socket.socket:
+    """A socket stays in the namespace in which it was created. Raises: OSError."""
+    with ExitStack() as stack:
+        if network:
+            home = stack.enter_context(open("/proc/thread-self/ns/net"))
+            there = stack.enter_context(open(network))  # path: only the agent can write its directory
+            setns(there.fileno(), CLONE_NEWNET)
+            stack.callback(setns, home.fileno(), CLONE_NEWNET)
+        made = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, kind)
+    made.setblocking(False)
+    return made
+
+
+async def _over_tcp(server: str, query: bytes, network: str) -> bytes:
+    with ExitStack() as unconnected:
+        tcp = unconnected.enter_context(_socket(server, socket.SOCK_STREAM, network))
+        await asyncio.get_running_loop().sock_connect(tcp, (server, _PORT))
+        unconnected.pop_all()
+    reader, writer = await asyncio.open_connection(sock=tcp)
     with closing(writer):
         await write_message(writer, query)
         return await read_message(reader)

@@ -11,7 +11,8 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.addresses import parse_ip_without_zone
-from daemon.model.resources import DNSConfig
+from daemon.model.job import COMPOSE_META, Job
+from daemon.model.resources import DNSConfig, Network
 
 #: in `extra_hosts`, this stands for the address of the node.
 HOST_GATEWAY = "host-gateway"
@@ -63,6 +64,15 @@ def inherited(host: DNSConfig, node: str) -> DNSConfig:
     # with `rotate`, the other servers would be asked for names of services, too, and deny them
     options = tuple(each for each in host.options if each != "rotate")
     return replace(host, servers=(node, *servers), options=options)
+
+
+def forwarders(job: Job, wanted: Network, node: str) -> tuple[str, ...]:
+    """The servers of a Compose service's `dns`. As in Docker, they get only what the node's server does not know."""
+    if COMPOSE_META not in job.meta or wanted.dns is None:
+        return ()
+    return tuple(
+        each for each in wanted.dns.servers if each != node and parse_ip_without_zone(each) is not None
+    )
 
 
 def resolver_file(*settings: DNSConfig) -> str:

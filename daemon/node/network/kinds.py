@@ -17,6 +17,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
 from daemon.node.network.conflicts import PortConflicts
+from daemon.node.network.listeners import require_addresses
 from daemon.node.network.networks import AllocNetwork, Networks
 from daemon.node.network.plan import Bridge, Mapping, Membership
 from daemon.node.network.programs import NetworkProblem
@@ -77,12 +78,20 @@ class AllNetworks:
             port.label: port for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
         }
         ports = [
-            replace(port, loopback=asked.loopback, protocol=asked.protocol, all_addresses=asked.all_addresses)
+            replace(
+                port,
+                loopback=asked.loopback,
+                protocol=asked.protocol,
+                all_addresses=asked.all_addresses,
+                address=asked.address,
+            )
             if (asked := wanted.get(port.label))
             else port
             for port in alloc.allocated_resources.shared.ports
         ]
         kind, _, name = group.networks[0].mode.partition("/")
+        if self._mapped(alloc.id) is None:
+            require_addresses(port.address for port in ports if port.address)
         owner = f"{job.namespace}/{job.id}/{job.create_index}"
         planned = self._cni.planned(ports, name) if kind == "cni" else self._bridge.planned(ports)
         warnings = await self._check_ports(alloc.id, owner, planned)

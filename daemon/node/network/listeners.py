@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import errno
 import socket
+from collections.abc import Iterable
 from contextlib import suppress
 
 import psutil
 
 from daemon.model.addresses import host_port, is_loopback
 from daemon.node.network.plan import LOCALHOST, Mapping
+from daemon.node.network.programs import NetworkProblem
 
 
 def hidden_listener(mapping: Mapping, *, has_ipv6: bool) -> str:
@@ -23,6 +25,18 @@ def hidden_listener(mapping: Mapping, *, has_ipv6: bool) -> str:
                 program = _program(address, mapping.port, protocol)
                 return f"{program} listens at {host_port(address, mapping.port)}/{protocol}"
     return ""
+
+
+def require_addresses(addresses: Iterable[str]) -> None:
+    """Raises NetworkProblem unless the machine has them all."""
+    for address in addresses:
+        try:
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+                probe.bind((address, 0))
+        except OSError:
+            raise NetworkProblem(
+                f"this node has no address {address}; constrain the job to the one that has"
+            ) from None
 
 
 def _suspects(mapping: Mapping, protocol: str, *, has_ipv6: bool) -> list[str]:

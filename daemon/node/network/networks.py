@@ -280,8 +280,10 @@ class Networks:
 
     def _check_free(self, port: AllocatedPort) -> None:
         """The scheduler counts only numbers, and has not checked this one."""
+        address = self.planned([port])[0].host_ip
         for lease in self._leases.values():
-            if any(each.port == port.value and port.protocol in each.protocols for each in lease.mappings):
+            near = (each for each in lease.mappings if not address or each.host_ip in ("", address))
+            if any(each.port == port.value and port.protocol in each.protocols for each in near):
                 raise NetworkProblem(
                     f"port {port.value}/{port.protocol} is in use by allocation {lease.alloc_id}; choose another port"
                 )

@@ -131,7 +131,7 @@ def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mappi
 def _address_of(port: AllocatedPort, *, everywhere: bool) -> str:
     if port.loopback:
         return LOCALHOST[0]
-    is_wildcard = everywhere or port.all_addresses or port.host_ip in ("0.0.0.0", "::")
+    is_wildcard = (everywhere and not port.address) or port.all_addresses or port.host_ip in ("0.0.0.0", "::")
     return "" if is_wildcard else port.host_ip
 
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import random
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from daemon.model.alloc import Allocation
 from daemon.model.consul import LocalAgent
+from daemon.model.job import Job
 from daemon.model.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.csi.manager import CSIManager
@@ -82,6 +83,8 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     serve_api: ServeApi | None = None
     #: whether a task has run in this version of its job.
     has_run: Callable[[Placed, str], bool] = lambda placed, task: False
+    #: the runners of a job's allocations, including those that have ended.
+    allocations_of: Callable[[Job], Sequence[Any]] = lambda job: ()
     #: whether no leader has responded for a while.
     is_cut_off: Callable[[], bool] = lambda: False
     #: asks now, for a decision that cannot be taken back.

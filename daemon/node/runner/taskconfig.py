@@ -14,16 +14,18 @@ from typing import Any
 import msgspec
 
 from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.resources import AllocatedTask, DNSConfig
+from daemon.model.resources import AllocatedTask, DNSConfig, Network
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.volumes import csi_mounts, show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
+from daemon.node.network.etc import forwarders
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.view import NameServers, name_servers, resolver_mount, task_network, with_address
 from daemon.node.runner.delivered import Delivered
@@ -171,7 +173,7 @@ def build(
     on_host = name_servers(node.name_servers.host, on_host=True)
     on_engine = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
     if mode == "bridge":
-        network = task_network(placed.network, placed.group.networks[0], name, config, interpolator)
+        network = task_network(placed.network, _wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
         dns = placed.group.networks[0].dns if placed.group.networks else None
         # an engine writes the file itself, and knows which network its container is in
@@ -189,6 +191,8 @@ def build(
         restricted=bool(placed.job.restricted),
         has_run=start.has_run,
         resumes=start.resumes,
+        kill_signal=task.kill_signal,
+        kill_timeout_s=0 if placed.job.restricted else task.kill_timeout_ns // NS_PER_S,
         group=alloc.task_group,
         task=name,
         config=config,
@@ -207,6 +211,19 @@ def build(
         devices=devices,
         logs=_logs(task, layout),
     )
+
+
+def _wanted_network(placed: Placed) -> Network:
+    """Without the name servers to which the node's own forwards."""
+    wanted, network = placed.group.networks[0], placed.network
+    if (
+        wanted.dns
+        and network
+        and network.is_only_name_server
+        and forwarders(placed.job, wanted, network.name_server)
+    ):
+        return msgspec.structs.replace(wanted, dns=msgspec.structs.replace(wanted.dns, servers=()))
+    return wanted
 
 
 def _mounts(

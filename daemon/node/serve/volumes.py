@@ -37,6 +37,21 @@ class VolumeEndpoints:
         except (OSError, ValueError) as error:
             raise Conflict(f"the source node cannot read the volume: {error}") from error
 
+    @handles(api.CHECK_SEED)
+    async def check_seed(self, request: api.NodeVolumeRequest, call: Call) -> api.SeedResponse:
+        """ClientVolume.CheckSeed."""
+        from daemon.node.volumes import seeded
+
+        def compare(path: str) -> list[str]:
+            with seeded.opened(path) as volume:
+                conflicts = volume.conflicts(request.digests)
+                volume.prefer({each: request.digests[each] for each in conflicts} if request.wins else {})
+                return conflicts
+
+        path = await self._manager().path(request.storage_id)
+        with _explained("the volume cannot be compared with the job's files"):
+            return api.SeedResponse(conflicts=tuple(await asyncio.to_thread(compare, path)))
+
     @handles(api.READ_ARCHIVE)
     async def export(self, request: api.NodeVolumeRequest, call: Call) -> None:
         """ClientVolume.Export: frames of raw bytes."""

@@ -43,6 +43,8 @@ async def run(probe: Probe) -> Result:
     except TimeoutError:
         return Result(good=False, output=f"no response within {probe.timeout_s:g} s", is_inconclusive=True)
     except (OSError, OverflowError, ValueError, h11.ProtocolError) as error:
+        if isinstance(error, ConnectionRefusedError) and probe.fallback_host:
+            return await run(replace(probe, host=probe.fallback_host, fallback_host=""))
         # ValueError: a path or a header that cannot be sent, after interpolation
         return Result(good=False, output=str(error) or type(error).__name__)
 

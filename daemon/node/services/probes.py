@@ -31,6 +31,8 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     grpc_service: str = ""
     #: path of the network namespace from which it connects; "": the node's.
     network: str = ""
+    #: tried if `host` refuses the connection.
+    fallback_host: str = ""
     #: redirects to another port are not followed.
     keeps_port: bool = False
     #: for a script: its task and its unexpanded command line, which is empty for the health check of its image.

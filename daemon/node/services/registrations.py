@@ -210,7 +210,13 @@ def _checks(
         elif service.routes and placed.network is not None and not check.address_mode:
             # where the requests arrive
             number = _number(tested, check_label or label, inside=True)
-            probe = replace(probe, host="127.0.0.1", port=number, network=placed.network.namespace)
+            probe = replace(
+                probe,
+                host="127.0.0.1",
+                fallback_host=placed.network.address,
+                port=number,
+                network=placed.network.namespace,
+            )
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
             # expanded when it runs: only the task's driver knows which paths the task sees

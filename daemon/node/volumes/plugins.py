@@ -22,7 +22,15 @@ import msgspec
 from daemon.aio.threads import in_thread
 from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.directories import Directory
-from daemon.model.volume import MKDIR, PENDING, Adoption, DynamicVolume, outdated, plugin_attribute
+from daemon.model.volume import (
+    FOLDER_SUFFIX,
+    MKDIR,
+    PENDING,
+    Adoption,
+    DynamicVolume,
+    outdated,
+    plugin_attribute,
+)
 from daemon.node.config import NodeConfig
 from daemon.node.disk.prepare import remove_tree
 from daemon.node.disk.probe import DiskProbe
@@ -60,6 +68,8 @@ class VolumePlugins:
             config.client.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
         )
         self._roots = config.client.host_volume_roots
+        #: the folder of a Compose project may also be where its containers could mount it anyway.
+        self._docker = config.plugin_config.get("docker", {})
         self._version = config.version or "1"
         self._running = asyncio.Semaphore(_AT_ONCE)
 
@@ -118,7 +128,7 @@ class VolumePlugins:
 
     async def _create(self, volume: DynamicVolume) -> tuple[str, int]:
         if not volume.plugin_id:
-            await asyncio.to_thread(self._check_registered, volume.host_path)
+            await asyncio.to_thread(self._check_registered, volume)
             return volume.host_path, volume.capacity_bytes
         await in_thread(self._make_root)
         if volume.plugin_id == MKDIR:
@@ -140,8 +150,14 @@ class VolumePlugins:
                 volume.plugin_id, "delete", {**self._facts(volume), "CREATED_PATH": volume.host_path}, WORK_S
             )
 
-    def _check_registered(self, path: str) -> None:
-        if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in self._roots):
+    def _check_registered(self, volume: DynamicVolume) -> None:
+        path, roots = volume.host_path, list(self._roots)
+        if (volume.copy_of or volume.name).endswith(FOLDER_SUFFIX):
+            from plugins import configblock
+            from plugins.docker_driver.settings import DockerSettings
+
+            roots += configblock.decode(DockerSettings, self._docker).volumes.allowed_paths
+        if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in roots):
             known = ", ".join(self._roots) or "none"
             raise VolumeProblem(f"{path} is not below client.host_volume_roots of the node's agent ({known})")
         if not os.path.isdir(path):

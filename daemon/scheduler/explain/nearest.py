@@ -142,7 +142,8 @@ class Shortfall:
         if kind == "distinct_property":
             return f"the node's value of {check.subject.constraint.l_target} is used up or missing (distinct_property)"
         if kind == "port":
-            return f"port {check.subject} is in use"
+            hint = "; an ingress node keeps it until `client.ingress.enabled = false`"
+            return f"port {check.subject} is in use" + (hint if check.subject in (80, 443) else "")
         if kind == "ports":
             free = int(self.view.ranker.working.free_dynamic[row])
             return f"dynamic ports: {free} free, {check.subject} needed"

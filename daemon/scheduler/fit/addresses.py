@@ -41,6 +41,8 @@ def address_of(fleet: Fleet, row: int, port: Port) -> str:
     """Address of a port on a node that offers its host network."""
     if port.loopback:
         return "127.0.0.1"
+    if port.address:
+        return port.address
     alias = port.host_network
     if key_of(alias) is not None:
         chosen = column_of(fleet, alias)

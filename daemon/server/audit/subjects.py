@@ -95,6 +95,7 @@ NAMED = {
     "HostVolume.Release": "job_id | volume",
     "HostVolume.Export": "id | path",
     "HostVolume.Import": "id",
+    "HostVolume.CheckSeed": "id | wins",
     "Notifier.Upsert": "notifier.name | notifier.events notifier.namespaces",
     "Ingress.Approve": "id | revoke",
     "Ingress.SetAcme": "acme.directory | acme.email acme.skip_check",

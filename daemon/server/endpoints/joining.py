@@ -20,6 +20,7 @@ from daemon.model.armor import armor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
+from daemon.model.levels import ATTRIBUTE
 from daemon.model.resources import Port
 from daemon.rpc import probe
 from daemon.rpc.dispatch import Call, handles
@@ -136,7 +137,9 @@ class JoinEndpoints:
         """Its nodes have inherited this server's setting, or an operator has given it to all."""
         state = self._context.state
         is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
-        return api.Features(index=state.index, has_private_ports=is_private)
+        levels = {node.attributes.get(ATTRIBUTE, "1") for node in state.nodes() if not node.lost}
+        lowest = min([state.feature_level, *(int(level) for level in levels if level.isdecimal())])
+        return api.Features(index=state.index, has_private_ports=is_private, common_level=lowest)
 
     @handles(api.JOIN_REDEEM)
     async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:

@@ -16,9 +16,10 @@ from daemon.api.operation import Operation
 from daemon.jobspec.rules.volumes import VOLUME_ID
 from daemon.model.backup import BackupRepository
 from daemon.model.enums import JobStatus, Trigger
-from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job_kinds import is_parent
 from daemon.model.node import Node
+from daemon.model.seeds import DATA, SEEDED_SUFFIX
 from daemon.model.volume import (
     MKDIR,
     MOVE,
@@ -248,6 +249,19 @@ class VolumeDataEndpoints:
             await asyncio.ensure_future(self._put(replace(volume, is_unfilled=True)))
         space = state.scopes.namespace(volume.namespace)
         await self._ask_node(api.WRITE_ARCHIVE, volume, call, is_restricted=space is None or space.restricted)
+
+    @handles(api.VOLUME_CHECK_SEED)
+    async def check_seed(self, request: api.SeedRequest, call: Call) -> api.SeedResponse:
+        """Pass on the node's comparison. Raises: InvalidInput."""
+        volume = self._volume(request)
+        if not volume.name.endswith(SEEDED_SUFFIX):
+            raise InvalidInput(f'volume "{volume.name}" has no relative mount of a Compose project')
+        if not all(path.split("/")[0] == DATA and ".." not in path.split("/") for path in request.digests):
+            raise InvalidInput(f"the paths of a seed must be below {DATA}")
+        found: api.SeedResponse = await self._ask_node(
+            api.CHECK_SEED, volume, call, digests=request.digests, wins=request.wins
+        )
+        return found
 
     async def _ask_node(
         self, operation: Operation[Any, Any], volume: DynamicVolume, call: Call, **fields: Any

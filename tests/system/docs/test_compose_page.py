@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks, pytest.mark.
 
 
 @pytest.fixture
-def agent(private_engine, make_agent):
+def agent(private_engine, make_agent, tmp_path):
     """An agent in the network of its engine."""
     # the engine has inherited it, and runc needs it for each exec
     Path(os.environ["XDG_RUNTIME_DIR"]).mkdir()
@@ -27,7 +27,9 @@ def agent(private_engine, make_agent):
     links = ("set lo up", "add cable0 type veth", "set cable0 up", "set veth0 up")
     for words in (*(f"link {each}" for each in links), f"address add {HERE}/24 dev cable0"):
         run(*there, "ip", *words.split())
-    plugin = f'plugin "docker" {{\n config {{ endpoint = "{private_engine.endpoint}" }}\n}}\n'
+    (tmp_path / "stacks").mkdir()
+    volumes = f'volumes {{ allowed_paths = ["{tmp_path}/stacks"] }}'
+    plugin = f'plugin "docker" {{\n config {{\nendpoint = "{private_engine.endpoint}"\n{volumes}\n}}\n}}\n'
     agent = make_agent(
         BOTH_ROLES.replace("client {", 'client {\nnetwork_interface = "cable0"') + plugin, dev=False
     )

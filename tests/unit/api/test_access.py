@@ -107,6 +107,7 @@ CSIVolume.Detach                    csi-write-volume             operator
 CSIVolume.Get                       csi-read-volume              operator reader
 CSIVolume.List                      csi-list-volume              operator reader
 CSIVolume.Put                       csi-write-volume             operator
+ClientVolume.CheckSeed              -
 ClientVolume.Export                 -
 ClientVolume.Import                 -
 ClientVolume.Read                   -
@@ -136,6 +137,7 @@ HTTPS.Watch                         -                            node
 HostVolume.Accept                   host-volume-restore          operator
 HostVolume.Backup                   host-volume-create           operator
 HostVolume.Cancel                   host-volume-create           operator
+HostVolume.CheckSeed                host-volume-create           operator
 HostVolume.Confirm                  host-volume-delete           operator
 HostVolume.Delete                   host-volume-delete           operator
 HostVolume.DeleteClaim              host-volume-delete           operator

@@ -57,6 +57,7 @@ RARE_KEYS = [
     ),
     one("build: {args: [a=b], labels: [a=b], additional_contexts: [a=b], extra_hosts: [a=b]}"),
     one("build: {secrets: [s]}"),
+    one("", "x-encamp: {backup: {target: a, cron: '0 3 * * *', time_zone: Europe/Paris, keep: {last: 1}}}"),
     one(f"build: {dict.fromkeys(IGNORED_IN_BUILD.split(), 1)}"),
     "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"
     "--- a.yaml\nservices: {a: {image: $A, env_file: e}}\n--- e\nA=1\n--- d/e\nB=1\n",
@@ -65,6 +66,7 @@ RARE_KEYS = [
 EXEMPT = {
     ("services", "version"): "Compose ignores it too",
     ("services", "name"): "it is read before the other keys",
+    ("spread", "in_place"): "it matters only on the machine of a node",
     ("consistency", "consistency"): "it matters only on macOS",
     ("host_ip", "name"): "it only describes the port",
     ("host_ip", "app_protocol"): "it only describes the port",

@@ -2,6 +2,9 @@
 
 import pytest
 
+from daemon.cli.apply.folder import Folder
+from daemon.cli.console import Console
+from daemon.cli.settings import Settings
 from daemon.compose.edition import Deployed
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
@@ -38,8 +41,56 @@ def test_no_two_folders_share_a_volume(tmp_path):
     assert len(names) == len(paths) and "p.a.anonymous" not in names
 
 
-def test_a_path_inside_a_data_folder_is_refused(tmp_path):
-    assert "is inside" in render(read(tmp_path, project("[./data:/a, ./data/b:/b]")).errors)
+def test_a_path_inside_another_shares_its_volume_or_is_refused_if_it_has_its_own(tmp_path):
+    text = project("[./data:/a, ./data/b:/b]")
+    mounts = read(tmp_path, text).job.task_groups[0].tasks[0].volume_mounts
+    assert [(each.volume, each.subpath) for each in mounts] == [("p.data", ""), ("p.data", "b")]
+    deployed = Deployed(None, 5, volumes=frozenset({"p.data.b"}), common_level=5)
+    assert "is inside" in render(read(tmp_path, text, lambda *_: deployed).errors)
+
+
+@pytest.mark.parametrize(
+    ("setting", "volumes", "expected"),
+    [
+        ("", [], "p..folder"),
+        ("in_place: false", [], "p.data"),
+        ("", ["p.app.anonymous"], "p.data"),
+        ("in_place: false", ["p..folder"], "p..folder"),
+    ],
+)
+def test_only_a_new_project_is_mounted_in_place(tmp_path, setting, volumes, expected):
+    deployed = Deployed(None, 5, volumes=frozenset(volumes), common_level=5, find_node=lambda *_: "node")
+    result = read(tmp_path, project("[./data:/a]", f"x-encamp: {{{setting}}}"), lambda *_: deployed)
+    assert list(result.needs.volumes) == [expected]
+
+
+def test_a_purged_project_does_not_leave_its_data_for_a_directory(tmp_path):
+    text = project("[./data:/a]", "x-encamp: {directory: /srv/p}")
+    assert "-discard" in render(
+        read(tmp_path, text, lambda *_: Deployed(None, 5, volumes=frozenset({"p.data"}))).errors
+    )
+
+
+def test_edition_2_does_not_empty_the_volumes_of_images_unasked(tmp_path):
+    deployed = Deployed(read(tmp_path, project("[]", "x-encamp: {edition: 1}")).job, 5)
+    assert "-discard" in render(
+        read(tmp_path, project("[]", "x-encamp: {edition: 2}"), lambda *_: deployed).errors
+    )
+
+
+def test_equal_warnings_are_counted_and_those_about_data_come_first(tmp_path):
+    mounts = ["/a:/a:z", "/a:/b:z", "/a:/c:z", "./data:/data"]
+    warnings = read(tmp_path, project(mounts)).warnings
+    assert "becomes the volume" in warnings[0].summary
+    assert [each.detail for each in warnings[1:]] == ["and at 2 other places"] * 2
+
+
+@pytest.mark.parametrize("mount", ["./files", "../a-shared"])
+def test_apply_takes_no_upload_for_a_declaration(tmp_path, mount):
+    write(tmp_path / "p", project([f"{mount}:/files"], f"x-encamp: {{directory: {tmp_path}/p}}"))
+    write(tmp_path / "p" / mount / "uploaded", one(""))
+    resources = Folder(tmp_path, Settings(), Console(Settings().color), {}, "global").read()
+    assert [each.key.name for each in resources] == ["p"]
 
 
 @pytest.mark.parametrize(
@@ -75,7 +126,7 @@ def test_a_service_that_changes_its_group_is_told_where_its_data_stays(tmp_path,
     text = "name: p\nservices: {vpn: {image: v}, a: {image: a%s}}\n"
     deployed = Deployed(read(tmp_path, text % "").job, 4, volumes=frozenset(existing))
     result = read(tmp_path, text % ", network_mode: 'service:vpn'", lambda *_: deployed)
-    assert ("p.a.anonymous" in render(result.warnings)) == bool(existing)
+    assert ("p.a.anonymous" in render(result.errors)) == bool(existing)
 
 
 def test_an_anonymous_volume_with_nocopy_stays_empty(tmp_path):

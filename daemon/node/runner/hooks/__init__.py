@@ -38,5 +38,6 @@ TASK_HOOKS = [
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, delivers=True),
+    HookEntry(".seeds:SeedsHook", lambda c: any(mount.seed for mount in c.task.volume_mounts)),
     HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),
 ]

@@ -38,7 +38,7 @@ LEAST = {
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
-        Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.Read
+        Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
         Agent.SuspendTasks
@@ -83,7 +83,7 @@ LEAST = {
     "alloc-exec alloc-node-exec": "Allocations.Exec",
     "host-volume-read": """HostVolume.Get HostVolume.List HostVolume.ListClaims HostVolume.Summaries
         Backup.ListRepositories""",
-    "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel",
+    "host-volume-create": "HostVolume.Put HostVolume.Backup HostVolume.Cancel HostVolume.CheckSeed",
     "host-volume-export": "HostVolume.Export Backup.Password",
     "host-volume-import": "HostVolume.Import",
     "host-volume-move": "HostVolume.Move",

@@ -1,0 +1,94 @@
+"""What the command does for the relative mounts of a Compose project: finds their node, uploads, and checks edits."""
+
+from __future__ import annotations
+
+import os
+import socket
+import tarfile
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from daemon.api.node_list import NODE_LIST
+from daemon.api.nodes import NODE_GET
+from daemon.api.volume_data import VOLUME_CHECK_SEED
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.compose.storage import Needs
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.job import Job
+from daemon.model.seeds import DATA, sent_digests
+from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
+
+#: in a larger cluster, only the nodes that are named after this machine are asked.
+_NODES_MAX = 50
+_PIECE_BYTES = 1 << 20
+
+
+def node_with(session: Session, folder: str, settings: Mapping[str, Any]) -> str:
+    """The id of the node that has this very folder below one of its `allowed_paths`, or ""."""
+    identities = {identity_of(str(path)) for path in (folder, *Path(folder).parents)} - {""}
+    with suppress(PermissionDenied):
+        stubs = [
+            stub
+            for page in session.pages(NODE_LIST)
+            for stub in page.nodes
+            if stub.status == NodeStatus.READY
+        ]
+        if len(stubs) > _NODES_MAX:
+            stubs = [stub for stub in stubs if stub.name == settings.get("node", socket.gethostname())]
+        for stub in stubs:
+            is_in_pool = settings.get("node_pool", "default") in ("all", stub.node_pool)
+            if is_in_pool and settings.get("node", stub.name) == stub.name:
+                attributes = session.call(NODE_GET, id=stub.id).node.attributes
+                if identities.intersection(attributes.get(IDENTITIES_ATTRIBUTE, "").split(",")):
+                    return stub.id
+    return ""
+
+
+def archive_of(path: str) -> Iterator[bytes]:
+    """A file or folder as the contents of a seeded volume. Raises: Conflict."""
+    # not in /tmp, which may be in memory
+    with tempfile.TemporaryFile(dir=os.environ.get("TMPDIR", "/var/tmp")) as file:
+        try:
+            with tarfile.open(fileobj=file, mode="w") as archive:
+                archive.add(os.path.realpath(path), DATA)
+        except OSError as error:
+            raise Conflict(clean(f"{path} cannot be copied into its volume: {error}")) from None
+        file.seek(0)
+        while piece := file.read(_PIECE_BYTES):
+            yield piece
+
+
+def _seeds(job: Job) -> dict[str, dict[str, str]]:
+    return {
+        group.volumes[mount.volume].source: sent_digests(task, mount.seed)
+        for group in job.task_groups
+        for task in group.tasks
+        for mount in task.volume_mounts
+        if mount.seed
+    }
+
+
+def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> None:
+    """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
+    deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
+    files = []
+    for name, digests in _seeds(job).items():
+        if name in needs.existing and digests and digests != deployed.get(name):
+            found = session.call(
+                VOLUME_CHECK_SEED, id=name, digests=digests, wins=winner == "folder", namespace=job.namespace
+            )
+            files += [
+                os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts
+            ]
+    if files and not winner:
+        raise Conflict(
+            clean(
+                f'the job "{job.id}" was not updated: both you and its services have changed {", ".join(files[:10])}. '
+            )
+            + "Choose with `encamp job run -prefer folder` or `-prefer service`"
+        )

@@ -1,0 +1,111 @@
+"""Finds the data that a change of a project would leave behind. Pure."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from daemon.compose.edition import META, Edition
+from daemon.compose.storage import OF_THE_SYSTEM, Needs
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.seeds import mount_blocks, writable_copies
+from daemon.model.volume import anonymous_name
+
+_COPY = "a copy in its allocation"
+
+
+class _Mount(NamedTuple):
+    service: str
+    target: str
+    #: in the words of a message.
+    source: str
+    is_writable: bool
+    takes_copies: bool = False
+
+
+def abandoned(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
+    """A sentence for each case."""
+    before = edition.job
+    if before is None:
+        for name in needs.bypassed:
+            yield f'`directory` would start the project without its data in the volume "{name}"'
+    elif before.task_groups:
+        paths = {name: each.path for name, each in edition.registered.items() if not each.is_superseded}
+        if needs.place.volume not in ("", *edition.volumes):
+            paths[needs.place.volume] = needs.place.directory
+        yield from _of_mounts(list(_mounts(before, paths)), list(_mounts(job, paths)))
+        yield from _of_anonymous(before, job, edition)
+
+
+def _of_mounts(before: list[_Mount], after: list[_Mount]) -> Iterator[str]:
+    known = {mount.service for mount in before}
+    staying = {mount.service for mount in after}
+    for old in (mount for mount in before if mount.is_writable):
+        heirs = {old.service} if old.service in staying else staying - known
+        same = [new for new in after if new.target == old.target and new.service in heirs]
+        if old.source == _COPY:
+            is_kept = any(new.takes_copies or new.source == _COPY for new in same)
+        else:
+            # a volume or a path that is merely no longer mounted stays where it is, and nothing takes its place
+            is_kept = not same or any(new.source == old.source for new in same)
+        if not is_kept:
+            instead = f"would get {same[0].source}" if same else "would lose it"
+            yield f'"{old.service}" has {old.source} at {old.target}, and {instead}'
+
+
+def _of_anonymous(before: Job, after: Job, edition: Edition) -> Iterator[str]:
+    if META in after.meta and META not in before.meta and not before.stop:
+        yield "edition 2 would empty the anonymous volumes of all services, and each VOLUME of their images"
+    new_groups = {task.name: group for group in after.task_groups for task in group.tasks}
+    known = {task.name for group in before.task_groups for task in group.tasks}
+    for group in before.task_groups:
+        volume = anonymous_name(before.id, group.name)
+        if not group.keep_anonymous_volumes or volume not in edition.volumes:
+            continue
+        for task in group.tasks:
+            new = new_groups.get(task.name)
+            is_renamed = new is None and bool(new_groups.keys() - known)
+            if is_renamed or (
+                new is not None and not (new.name == group.name and new.keep_anonymous_volumes)
+            ):
+                yield f'the anonymous volumes of "{task.name}" would stay unused in the volume "{volume}"'
+
+
+def _mounts(job: Job, paths: dict[str, str]) -> Iterator[_Mount]:
+    """`paths`: those of the registered volumes."""
+    for group in job.task_groups:
+        for task in group.tasks:
+            yield from _volume_mounts(group, task, paths)
+            yield from _driver_mounts(task)
+
+
+def _volume_mounts(group: TaskGroup, task: Task, paths: dict[str, str]) -> Iterator[_Mount]:
+    for mount in task.volume_mounts:
+        name = group.volumes[mount.volume].source
+        source = f'{mount.subpath} of the volume "{name}"' if mount.subpath else f'the volume "{name}"'
+        if name in paths:
+            source = os.path.normpath(f"{paths[name]}/{mount.subpath}")
+        yield _Mount(task.name, mount.destination, source, not mount.read_only, takes_copies=bool(mount.seed))
+
+
+def _driver_mounts(task: Task) -> Iterator[_Mount]:
+    def host_path(source: str, target: str, *, is_writable: bool) -> _Mount:
+        return _Mount(
+            task.name, target, os.path.normpath(source), is_writable and not OF_THE_SYSTEM.fullmatch(source)
+        )
+
+    for text in task.config.get("volumes", ()):
+        source, target, options, *_ = f"{text}::".split(":")
+        yield host_path(source, target, is_writable="ro" not in options.split(","))
+    copies = dict(writable_copies(task))
+    for block in mount_blocks(task):
+        source, target = str(block.get("source", "")), str(block.get("target"))
+        if target in copies:
+            yield _Mount(task.name, target, _COPY, is_writable=True)
+        elif source.startswith("/"):
+            yield host_path(source, target, is_writable=not block.get("readonly"))
+        elif block.get("type") == "volume":
+            yield _Mount(task.name, target, source or "an anonymous volume", is_writable=True)
+        else:
+            yield _Mount(task.name, target, "the job's files" if source else "a tmpfs", is_writable=False)

@@ -1,0 +1,80 @@
+"""Decides whether the relative paths of a project are paths on its node, as under Docker Compose."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+from daemon.compose import forms
+from daemon.compose.edition import Edition
+from daemon.compose.folders import folder_name, relative_mounts
+from daemon.compose.project import Options, Project
+from daemon.compose.service import Service
+
+
+class InPlace(NamedTuple):
+    """`directory`: the project's folder on the node; "": it has none there."""
+
+    directory: str = ""
+    #: the volume that has this folder; "": it is mounted as a host path.
+    volume: str = ""
+    #: the node on which a new volume is registered; "": the project's.
+    node_id: str = ""
+
+
+def choose_place(project: Project, services: list[Service], edition: Edition, options: Options) -> InPlace:
+    """Raises: DiagnosticError."""
+    settings = project.whole.plain().get("x-encamp", {})
+    directory, volume = settings.get("directory", ""), folder_name(project)
+    if directory and not directory.startswith("/"):
+        forms.refuse(
+            project.section("x-encamp")["directory"], "directory must be an absolute path on the node"
+        )
+    if volume in edition.volumes:
+        return _recorded(project, services, edition, directory)
+    if directory:
+        return InPlace(directory, volume if "backup" in settings else "")
+    is_wanted = settings.get("in_place", True) and not (
+        options.root or options.adopts or settings.get("spread")
+    )
+    if not (is_wanted and edition.is_current and edition.number > 1 and any(relative_mounts(services))):
+        return InPlace()
+    folder = os.path.realpath(project.folder)
+    if not _is_new(project, edition) or not (node_id := edition.find_node(folder, settings)):
+        return InPlace()
+    # volumes cannot overlap
+    if any(_overlap(folder, other.path) for other in edition.registered.values() if other.node_id == node_id):
+        message = f"{folder} overlaps the folder of another volume or project on this node"
+        advice = f"set `x-encamp: {{directory: {folder}}}` to share it, or `x-encamp: {{in_place: false}}` to copy it"
+        forms.refuse(project.whole, message, advice)
+    return InPlace(folder, volume, node_id=node_id)
+
+
+def _recorded(project: Project, services: list[Service], edition: Edition, directory: str) -> InPlace:
+    volume = folder_name(project)
+    record = edition.registered.get(volume)
+    if record is not None and directory and os.path.normpath(directory) != record.path:
+        return InPlace(directory)
+    mount = next(relative_mounts(services), None)
+    if mount is not None and (record is None or record.is_superseded):
+        message = f'the relative paths are in the volume "{volume}", so edits in this folder have no effect'
+        mount.service.warn(mount.entry, message, "`encamp volume status` shows its directory")
+    elif (
+        mount is not None
+        and record is not None
+        and record.path != os.path.realpath(project.folder)
+        and not directory
+    ):
+        mount.service.warn(mount.entry, f"the relative paths stay in {record.path} on the node")
+    return InPlace(record.path if record is not None else directory, volume)
+
+
+def _is_new(project: Project, edition: Edition) -> bool:
+    own = {f"{project.name}-{label}" for label in project.section("volumes")}
+    has_volumes = any(name in own or name.startswith(f"{project.name}.") for name in edition.volumes)
+    return edition.job is None and edition.is_first and not has_volumes
+
+
+def _overlap(one: str, other: str) -> bool:
+    return Path(one).is_relative_to(other) or Path(other).is_relative_to(one)

@@ -1,0 +1,85 @@
+"""The files of a job that seed a volume, and what an update does with each of them. Pure.
+
+Theory: a three-way merge of whole files. The volume remembers the digest that each file had in the last seed. So it is
+known whether the job has changed a file, or the service, or both.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from collections.abc import Iterator, Mapping
+from enum import Enum
+
+from daemon.model.job import Task
+
+#: the feature level of seeds and subpaths.
+SEEDS_SINCE = 5
+#: the file or folder in a seeded volume that tasks mount. The volume's other entries are the node's.
+DATA = "data"
+#: ends the name of such a volume of a Compose project.
+SEEDED_SUFFIX = "..seeded"
+#: in place of a digest.
+ABSENT = ""
+_ENCODED = re.compile(r'\{\{ base64Decode "([\w+/=]*)" \}\}')
+_COPY = re.compile(r"local/\d+-([a-z0-9-]+)")
+
+
+class Outcome(Enum):
+    """For one file."""
+
+    KEEP = "keep"
+    REPLACE = "replace"
+    CONFLICT = "conflict"
+
+
+def merge(base: str, seed: str, current: str) -> Outcome:
+    """By its digests in the last seed, in the new one, and in the volume."""
+    if seed in (base, current):
+        return Outcome.KEEP
+    if current == base:
+        return Outcome.REPLACE
+    # another checkout may lack the file, which says nothing about the service's version
+    return Outcome.KEEP if seed == ABSENT else Outcome.CONFLICT
+
+
+def verbatim(data: bytes) -> dict[str, str]:
+    """The attributes of a template that renders exactly these bytes."""
+    text = data.decode(errors="replace")
+    if not data or "\0" in text or text.encode() != data:
+        return {"data": f'{{{{ base64Decode "{base64.b64encode(data).decode()}" }}}}'}
+    if "{{" not in text:
+        return {"data": text}
+    unused = next(word for number in range(len(text)) if (word := f"<unused{number or ''}") not in text)
+    return {"left_delimiter": unused, "data": text}
+
+
+def sent_digests(task: Task, folder: str) -> dict[str, str]:
+    """Those of the verbatim templates at or below `folder`, by the paths that they have in a seeded volume."""
+    found = {}
+    for template in task.templates:
+        if f"{template.destination}/".startswith(f"{folder}/") and not template.directory:
+            data = template.data.encode()
+            if not template.left_delimiter.startswith("<unused") and (
+                encoded := _ENCODED.fullmatch(template.data)
+            ):
+                data = base64.b64decode(encoded[1])
+            found[DATA + template.destination.removeprefix(folder)] = hashlib.sha256(data).hexdigest()
+    return found
+
+
+def writable_copies(task: Task) -> Iterator[tuple[str, str]]:
+    """The target and the source of each mount with which a Compose service writes into its allocation's directory."""
+    for mount in mount_blocks(task):
+        if (
+            mount.get("type") == "bind"
+            and not mount.get("readonly")
+            and _COPY.fullmatch(str(mount.get("source")))
+        ):
+            yield str(mount["target"]), str(mount["source"])
+
+
+def mount_blocks(task: Task) -> list[Mapping[str, object]]:
+    blocks = task.config.get("mount", ())
+    return [blocks] if isinstance(blocks, Mapping) else list(blocks)

@@ -1,0 +1,226 @@
+"""Merges the files of a job into a seeded volume (daemon/model/seeds.py). Blocking.
+
+Theory: nothing is deleted. A file that is replaced or removed moves to `previous/` in the volume. The manifest is
+written last, and each step can be repeated, so a crash only delays a merge. No link of a task is followed.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import shutil
+import stat
+import subprocess
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+import msgspec
+
+from daemon.model.seeds import ABSENT, DATA, Outcome, merge
+from plugins import mounts
+from plugins.folder import Folder, by_descriptor
+
+PREVIOUS = "previous"
+_MANIFEST, _INCOMPLETE = "seed.json", "incomplete"
+_MERGES_KEPT, _DEPTH_MAX = 1000, 64
+_MANIFEST_BYTES_MAX = 4 << 20
+_COPY_S = 3600.0
+#: in place of a digest, for a folder, a link or a special file.
+_NO_FILE = "-"
+
+
+class Manifest(msgspec.Struct):
+    """What a seeded volume remembers. Paths begin with `data`."""
+
+    #: the digests of the last seed.
+    base: dict[str, str] = {}
+    #: those of seeds that an operator prefers to what the service has written.
+    preferred: dict[str, str] = {}
+    #: the latest seeds and copies that were merged. The restart of an older version must not bring its files back.
+    merged: list[str] = []
+
+
+class SeededVolume:
+    """All methods raise OSError."""
+
+    def __init__(self, root: Folder) -> None:
+        self._root = root
+        self.manifest = Manifest()
+        # without a manifest, no file of the service is replaced
+        with suppress(FileNotFoundError, msgspec.MsgspecError), open(root.file(_MANIFEST), "rb") as file:
+            self.manifest = msgspec.json.decode(file.read(_MANIFEST_BYTES_MAX), type=Manifest)
+
+    def conflicts(self, seed: Mapping[str, str]) -> list[str]:
+        """The files that both this seed and the service have changed."""
+        return [path for path in sorted(seed) if self._outcome(path, seed[path]) is Outcome.CONFLICT]
+
+    def prefer(self, seed: Mapping[str, str]) -> None:
+        """Let these files win when they are merged, in place of those that were preferred before."""
+        if seed != self.manifest.preferred:
+            self.manifest.preferred = dict(seed)
+            self._save()
+
+    def _outcome(self, path: str, digest: str) -> Outcome:
+        base = self.manifest.base.get(path, ABSENT)
+        # a database may have grown too large to read it without need
+        return Outcome.KEEP if digest == base else merge(base, digest, _digest(self._root, path))
+
+    def merge_seed(self, key: str, source: Folder, name: str) -> list[str]:
+        """Merge the entry `name` of `source`, once for each `key`. Returns the conflicts, in which the service wins."""
+        if key in self.manifest.merged:
+            return []
+        if DATA not in self._root.names():
+            self._copy(source, name, self._root, DATA)
+        entries = {DATA + inner: facts for inner, facts in _walk(source, name)}
+        seed = {
+            path: _digest(source, name + path.removeprefix(DATA))
+            for path, facts in entries.items()
+            if stat.S_ISREG(facts.st_mode)
+        }
+        conflicts = []
+        # removals first, because a folder may take the place of a file
+        for path in (*sorted(self.manifest.base.keys() - seed.keys()), *seed):
+            outcome = self._outcome(path, seed.get(path, ABSENT))
+            if outcome is Outcome.CONFLICT and self.manifest.preferred.get(path) != seed[path]:
+                conflicts.append(path)
+            elif outcome is not Outcome.KEEP:
+                self._set_aside(path, key, stays=path in seed)
+                if path in seed:
+                    self._put(source, name + path.removeprefix(DATA), path, entries)
+        self.manifest.base = seed
+        self.manifest.preferred = {
+            path: digest for path, digest in self.manifest.preferred.items() if digest != seed.get(path)
+        }
+        self._note_merge(key)
+        return conflicts
+
+    def merge_copy(
+        self, key: str, source: Folder, name: str, base: Mapping[str, str], inside: str
+    ) -> list[str]:
+        """Take what a task has written to its own copy of the seed `base`, which belongs at `inside`.
+
+        Returns the files that another task has changed too. They stay in `previous/KEY`.
+        """
+        if key in self.manifest.merged:
+            return []
+        conflicts = []
+        if inside == DATA and DATA not in self._root.names():
+            self.manifest.base = dict(base)
+            self._save()
+            self._copy(source, name, self._root, DATA)
+        else:
+            with self._root.reach((PREVIOUS, key), make=0o700) as kept:
+                if DATA not in kept.names():
+                    self._copy(source, name, kept, DATA)
+                conflicts = self._take_changes(kept, base, inside)
+        self._note_merge(key)
+        return conflicts
+
+    def _take_changes(self, copy: Folder, base: Mapping[str, str], inside: str) -> list[str]:
+        conflicts = []
+        entries = {inside + inner: facts for inner, facts in _walk(copy, DATA)}
+        for path in (path for path, facts in entries.items() if stat.S_ISREG(facts.st_mode)):
+            own = DATA + path.removeprefix(inside)
+            current = _digest(self._root, path)
+            outcome = merge(base.get(own, ABSENT), _digest(copy, own), current)
+            if outcome is Outcome.CONFLICT:
+                conflicts.append(path)
+            elif outcome is Outcome.REPLACE and current == ABSENT:
+                self._put(copy, own, path, entries)
+            elif outcome is Outcome.REPLACE:
+                # in place, because the other task has mounted this very file
+                with (
+                    open(_open(copy, own), "rb") as new,
+                    open(_open(self._root, path, os.O_WRONLY), "wb") as old,
+                ):
+                    shutil.copyfileobj(new, old)
+                    old.truncate()
+        return conflicts
+
+    def _set_aside(self, path: str, key: str, *, stays: bool) -> None:
+        """`stays`: the path is about to be replaced, and a crash must not leave it empty."""
+        *folders, name = path.split("/")
+        with suppress(FileNotFoundError, FileExistsError), self._root.reach(folders) as parent:
+            is_file = stat.S_ISREG(parent.look(name).st_mode)
+            with self._root.reach((PREVIOUS, key, *folders), make=0o700) as kept:
+                if stays and is_file:
+                    os.link(name, name, src_dir_fd=parent.fd, dst_dir_fd=kept.fd, follow_symlinks=False)
+                else:
+                    os.rename(name, name, src_dir_fd=parent.fd, dst_dir_fd=kept.fd)
+
+    def _put(self, source: Folder, origin: str, path: str, entries: Mapping[str, os.stat_result]) -> None:
+        *folders, name = path.split("/")
+        for depth, folder in enumerate(folders):
+            with self._root.reach(folders[:depth]) as above:
+                if folder not in above.names():
+                    facts = entries.get("/".join(folders[: depth + 1]))
+                    with above.make(folder, stat.S_IMODE(facts.st_mode) if facts else 0o755) as made:
+                        if facts:
+                            os.fchown(made.fd, facts.st_uid, facts.st_gid)
+        *outer, last = origin.split("/")
+        with source.reach(outer) as there, self._root.reach(folders) as here:
+            self._copy(there, last, here, name)
+
+    def _copy(self, source: Folder, name: str, target: Folder, new_name: str) -> None:
+        """The copy appears whole, or not at all. A file that it replaces passes on its owner."""
+        root = self._root
+        if _INCOMPLETE in root.names():
+            root.remove(_INCOMPLETE)
+        words = ["cp", "-a", f"{by_descriptor(source.fd)}/{name}", f"{by_descriptor(root.fd)}/{_INCOMPLETE}"]
+        try:
+            subprocess.run(
+                words, pass_fds=(source.fd, root.fd), capture_output=True, timeout=_COPY_S, check=True
+            )
+        except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
+            raise OSError(
+                f"cannot copy {name}: {(error.stderr or b'').decode(errors='replace')[-300:]}"
+            ) from None
+        with suppress(FileNotFoundError):
+            old = target.look(new_name)
+            os.chown(_INCOMPLETE, old.st_uid, old.st_gid, dir_fd=root.fd, follow_symlinks=False)
+        mounts.sync(root)
+        os.rename(_INCOMPLETE, new_name, src_dir_fd=root.fd, dst_dir_fd=target.fd)
+
+    def _note_merge(self, key: str) -> None:
+        mounts.sync(self._root)
+        self.manifest.merged = [*self.manifest.merged[-_MERGES_KEPT:], key]
+        self._save()
+
+    def _save(self) -> None:
+        self._root.write(_MANIFEST, msgspec.json.encode(self.manifest), 0o600, sync=True)
+
+
+@contextmanager
+def opened(path: str) -> Iterator[SeededVolume]:
+    """One thread at a time has a volume. Raises: OSError."""
+    with Folder.at(path) as root:
+        fcntl.flock(root.fd, fcntl.LOCK_EX)
+        yield SeededVolume(root)
+
+
+def _open(root: Folder, path: str, flags: int = os.O_RDONLY) -> int:
+    *folders, name = path.split("/")
+    with root.reach(folders) as parent:
+        return parent.file(name, flags)
+
+
+def _digest(root: Folder, path: str) -> str:
+    try:
+        with open(_open(root, path), "rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except FileNotFoundError:
+        return ABSENT
+    except OSError:
+        return _NO_FILE
+
+
+def _walk(parent: Folder, name: str, depth: int = 0) -> Iterator[tuple[str, os.stat_result]]:
+    """The entry and all below it, by their paths after `name`."""
+    facts = parent.look(name)
+    yield "", facts
+    if stat.S_ISDIR(facts.st_mode) and depth < _DEPTH_MAX:
+        with parent.folder(name) as folder:
+            for child in sorted(folder.names()):
+                for inner, inner_facts in _walk(folder, child, depth + 1):
+                    yield f"/{child}{inner}", inner_facts

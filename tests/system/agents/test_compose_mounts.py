@@ -1,0 +1,201 @@
+"""What the services of a Compose project write stays at its path, whatever happens to the project."""
+
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+from contextlib import closing
+
+import pytest
+
+from tests.released.sources import unpack
+from tests.support.banks import bank
+from tests.support.engine import api
+from tests.support.harness import wait_for
+from tests.support.images import BUSYBOX, ensure_busybox
+from tests.system.docs.test_compose_page import (
+    agent,
+    make_agent,
+    private_engine,
+    private_runtime_directory,
+    pytestmark,
+)
+
+__all__ = ["agent", "make_agent", "private_engine", "private_runtime_directory", "pytestmark"]
+
+#: each mount, and the file to which the service appends.
+MOUNTS = {
+    "./app.db:/app.db": "/app.db",
+    "./settings:/settings": "/settings/log",
+    "./empty:/empty": "/empty/log",
+    "named:/named": "/named/log",
+    "./settings/inner:/inner": "/inner/log",
+    "./large:/large": "/large/log",
+    "/anonymous": "/anonymous/log",
+}
+IDLE = {"image": BUSYBOX, "command": "sleep 9999", "stop_signal": "SIGKILL", "restart": "always"}
+
+
+class Project:
+    def __init__(self, agent, engine, folder, mounts=tuple(MOUNTS)):
+        with closing(api(engine.endpoint)) as client:
+            ensure_busybox(client)
+        self.agent, self.folder, self.mounts = agent, folder, list(mounts)
+        self.service, self.version, self.settings, self.others = "app", 0, {}, {}
+        self.written = {MOUNTS[mount]: "" for mount in mounts}
+        for name in ("settings", "empty", "large"):
+            (folder / name).mkdir(parents=True)
+        (folder / "app.db").write_text("")
+        (folder / "settings/app.conf").write_text("0")
+        (folder / "large/blob").write_bytes(bytes(600_000))
+
+    def file(self):
+        own = IDLE | {"volumes": self.mounts, "environment": {"VERSION": self.version}}
+        services = {self.service: own} | self.others
+        whole = {"name": "shop", "x-encamp": self.settings, "services": services, "volumes": {"named": {}}}
+        (self.folder / "compose.yaml").write_text(json.dumps(whole))
+        return str(self.folder / "compose.yaml")
+
+    def run(self, *options, check=True):
+        return self.agent.run("job", "run", *options, self.file(), limit_s=120, check=check)
+
+    def shell(self, script, service=""):
+        words = ("alloc", "exec", "-job", "shop", "-group", service or self.service, "sh", "-c", script)
+        return wait_for(
+            "the service", lambda: not (done := self.agent.run(*words, check=False)).returncode and done
+        ).stdout
+
+    def check_and_write(self, word):
+        script = "".join(f"echo -n {word}, >>{path}; cat {path}; echo;" for path in self.written)
+        self.written = {path: f"{text}{word}," for path, text in self.written.items()}
+        assert dict(zip(self.written, self.shell(script).split(), strict=True)) == self.written
+
+    # what users do
+
+    def update(self):
+        self.version += 1
+        self.run()
+
+    def restart(self):
+        self.agent.run("job", "restart", "-yes", "shop", limit_s=120)
+
+    def purge(self):
+        self.agent.run("job", "stop", "-purge", "shop", limit_s=60)
+        self.run()
+
+    def edit(self):
+        (self.folder / "settings/app.conf").write_text(text := f"edit {self.version}")
+        self.update()
+        assert self.shell("cat /settings/app.conf") == text
+
+    def run_elsewhere(self):
+        """From a checkout that has none of the data."""
+        home, self.folder = self.folder, self.agent.directory / f"checkout{self.version}"
+        self.folder.mkdir()
+        self.update()
+        self.folder = home
+
+    def rename(self):
+        self.service += "x"
+        if "/anonymous" in self.mounts:
+            assert "-discard" in self.run(check=False).stderr
+            self.written["/anonymous/log"] = ""
+            self.run("-discard")
+        else:
+            self.run()
+
+    def _try(self, **settings):
+        self.settings = settings
+        refused = self.run(check=False)
+        assert refused.returncode == 1 and "-discard" in refused.stderr
+        self.settings = {}
+
+    def set_directory(self):
+        self._try(directory="/srv/elsewhere")
+
+    def change_edition(self):
+        self._try(edition=1)
+
+
+ACTIONS = ["update", "restart", "purge", "edit", "run_elsewhere", "rename", "set_directory", "change_edition"]
+
+
+@pytest.mark.parametrize("seed", bank([0], range(1, 6)))
+def test_no_written_byte_disappears(agent, private_engine, tmp_path, seed):
+    is_in_place = bool(seed % 2)
+    project = Project(agent, private_engine, tmp_path / ("stacks/shop" if is_in_place else "shop"))
+    project.run()
+    project.check_and_write("first")
+    for action in random.Random(seed).sample(ACTIONS, len(ACTIONS)):
+        getattr(project, action)()
+        project.check_and_write(action)
+    assert (project.folder / "app.db").read_text() == (project.written["/app.db"] if is_in_place else "")
+    assert project.shell("wc -c </large/blob") == "600000\n"
+
+
+@pytest.mark.long
+def test_a_file_that_both_sides_have_changed_needs_a_choice(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", list(MOUNTS)[:3])
+    for name in ("app.db", "empty"):
+        os.chown(project.folder / name, 1000, 1001)
+        (project.folder / name).chmod(0o750)
+    project.run()
+    assert project.shell("stat -c '%u:%g %a' /app.db /empty") == "1000:1001 750\n" * 2
+    for winner in ("service", "folder"):
+        project.shell("echo -n service >/app.db")
+        (project.folder / "app.db").write_text(f"folder, for {winner}")
+        assert "app.db. Choose" in project.run(check=False).stderr
+        project.run("-prefer", winner)
+        assert project.shell("cat /app.db").startswith(winner)
+    assert [each.read_text() for each in agent.data_dir.glob("host_volumes/*/previous/*/data")] == ["service"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("action", ["update", "rename"])
+def test_a_project_of_the_last_release_keeps_its_containers_and_then_its_files(
+    agent, private_engine, tmp_path, action
+):
+    released = unpack(tmp_path / "released", 4) or pytest.skip("this clone has no history")
+    project = Project(agent, private_engine, tmp_path / "stacks/shop", list(MOUNTS)[:4])
+    project.others = {"other": IDLE | {"volumes": ["./settings:/shared"]}}
+    words = [
+        sys.executable,
+        "-m",
+        "daemon.cli.main",
+        "job",
+        "run",
+        "-address",
+        f"ipc://{agent.data_dir}/agent.sock",
+    ]
+    subprocess.run([*words, project.file()], cwd=released, check=True, timeout=120)
+    project.check_and_write("old")
+    project.shell("echo -n other >/shared/app.conf", "other")
+    project.run()
+    assert len(agent.allocs("shop")) == 2
+    getattr(project, action)()
+    project.check_and_write("new")
+    assert project.shell("cat /shared/log /shared/app.conf", "other") == "old,new,other"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+@pytest.mark.parametrize("folder", ["stacks/shop", "shop"])
+def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, tmp_path, folder):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / folder)
+    project.run()
+    project.settings = {"backup": {"target": "nas", "cron": "0 3 1 1 *", "keep": {"last": 3}}}
+    project.run()
+    project.check_and_write("saved")
+    agent.run("volume", "backup", "-job", "shop", limit_s=300)
+    saved = project.written
+    project.check_and_write("later")
+    agent.run("volume", "restore", "-job", "shop", limit_s=300)
+    project.written = saved
+    project.check_and_write("restored")
+    project.update()
+    project.check_and_write("updated")
+    assert (project.folder / "app.db").read_text() == ("" if folder == "shop" else "saved,later,")
