@@ -49,6 +49,8 @@ class JoinCheckRequest(Query, frozen=True, kw_only=True):
     listeners: tuple[str, ...] = ()
     #: of a server: where the leader shall send a datagram.
     udp_listener: str = ""
+    #: False from an older version, which would accept that setting and ignore it.
+    knows_private_ports: bool = False
 
 
 class ServerPortList(Wire, frozen=True, kw_only=True):

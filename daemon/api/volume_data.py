@@ -70,6 +70,8 @@ class SeedRequest(VolumeWrite, frozen=True, kw_only=True):
 
     digests: Digests = {}
     wins: bool = False
+    #: instead: the folders that new mounts would hide. Those with entries conflict.
+    hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 
 
 class SeedResponse(Answer, frozen=True, kw_only=True):
@@ -249,6 +251,8 @@ class NodeVolumeRequest(Query, frozen=True, kw_only=True):
     #: as in `SeedRequest`.
     digests: Digests = {}
     wins: bool = False
+    #: instead: the folders that new mounts would hide. Those with entries conflict.
+    hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 
 
 _OF_NODE = Servers(of=Target("node"))

@@ -369,8 +369,8 @@ class Adoption:
             commands = "; ".join(f"encamp volume delete{self._flag} {name}" for name in self._copies)
             self._session.console.note("\n".join(self._way_back(is_restarted=True)))
             self._session.console.note(
-                f"The copies stay, with what the job has written, which that script takes to Compose. If you do not "
-                f"need it, run this before another attempt: {commands}"
+                f"The copies stay, with what the job has written, which that script takes to Compose. To drop it for "
+                f"another attempt, run: {commands}"
             )
 
     def _try(self, what: str, step: Callable[[], object]) -> None:

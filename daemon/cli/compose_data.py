@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import tarfile
 import tempfile
@@ -30,7 +31,8 @@ _PIECE_BYTES = 1 << 20
 
 def node_with(session: Session, folder: str, settings: Mapping[str, Any]) -> str:
     """The id of the node that has this very folder below one of its `allowed_paths`, or ""."""
-    identities = {identity_of(str(path)) for path in (folder, *Path(folder).parents)} - {""}
+    roots = (Path(folder), *Path(folder).parents)
+    identities = {identity_of(root, anchor) for root in roots for anchor in (root, *root.parents)} - {""}
     with suppress(PermissionDenied):
         stubs = [
             stub
@@ -73,8 +75,22 @@ def _seeds(job: Job) -> dict[str, dict[str, str]]:
     }
 
 
+def _check_covered(session: Session, job: Job, needs: Needs) -> None:
+    for volume, folders in needs.covered.items():
+        found = session.call(VOLUME_CHECK_SEED, id=volume, hidden=tuple(folders), namespace=job.namespace)
+        if folder := next(iter(found.conflicts), ""):
+            export = shlex.join(["encamp", "volume", "export", "-path", folder, volume])
+            raise Conflict(
+                clean(
+                    f'the job "{job.id}" was not updated: a new mount would hide the data at {folders[folder]}. '
+                )
+                + clean(f"Copy it with `{export}`, and use `encamp job run -discard`")
+            )
+
+
 def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> None:
     """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
+    _check_covered(session, job, needs)
     deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
     files = []
     for name, digests in _seeds(job).items():

@@ -60,6 +60,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
             for each in sorted(records, key=lambda each: not each.copy_of)
             if not each.plugin_id
         },
+        mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
         find_node=partial(node_with, session),
     )
 

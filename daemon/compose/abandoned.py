@@ -1,4 +1,4 @@
-"""Finds the data that a change of a project would leave behind. Pure."""
+"""Finds the data that a change of a project would leave behind."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from daemon.compose.edition import META, Edition
 from daemon.compose.storage import OF_THE_SYSTEM, Needs
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.seeds import mount_blocks, writable_copies
-from daemon.model.volume import anonymous_name
+from daemon.model.volume import MOUNTED_AT_MAX, anonymous_name
+from plugins.docker_driver.mounts import anonymous_folder
 
 _COPY = "a copy in its allocation"
+_ANONYMOUS = "an anonymous volume"
 
 
 class _Mount(NamedTuple):
@@ -28,14 +30,77 @@ def abandoned(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
     """A sentence for each case."""
     before = edition.job
     if before is None:
-        for name in needs.bypassed:
-            yield f'`directory` would start the project without its data in the volume "{name}"'
+        yield from _of_purged(job, needs, edition)
     elif before.task_groups:
         paths = {name: each.path for name, each in edition.registered.items() if not each.is_superseded}
         if needs.place.volume not in ("", *edition.volumes):
             paths[needs.place.volume] = needs.place.directory
         yield from _of_mounts(list(_mounts(before, paths)), list(_mounts(job, paths)))
         yield from _of_anonymous(before, job, edition)
+
+
+def covered(job: Job, edition: Edition) -> dict[str, dict[str, str]]:
+    """By anonymous volume: its folders that new mounts would hide if the image has a VOLUME there, with a name."""
+    found: dict[str, dict[str, str]] = {}
+    if edition.job is None or not edition.is_current:
+        return found
+    known = {(mount.service, mount.target) for mount in _mounts(edition.job, {})}
+    groups = {task.name: group.name for group in edition.job.task_groups for task in group.tasks}
+    for mount in _mounts(job, {}):
+        volume = anonymous_name(job.id, groups.get(mount.service, ""))
+        if (
+            volume in edition.volumes
+            and (mount.service, mount.target) not in known
+            and mount.source != _ANONYMOUS
+        ):
+            folder = anonymous_folder("0", mount.service, mount.target)
+            found.setdefault(volume, {})[folder] = f'{mount.target} of "{mount.service}"'
+    return found
+
+
+def must_stop_first(job: Job, edition: Edition) -> Iterator[str]:
+    """Services whose copies would reach their volume only after another service has begun to use that."""
+    before = edition.job
+    if before is None or before.stop:
+        return
+    copies = {(mount.service, mount.target) for mount in _mounts(before, {}) if mount.source == _COPY}
+    for group in job.task_groups:
+        for task in group.tasks:
+            labels = {
+                each.volume
+                for each in task.volume_mounts
+                if each.seed and (task.name, each.destination) in copies
+            }
+            is_shared = any(labels & other.volumes.keys() for other in job.task_groups if other is not group)
+            if is_shared and group.depends_on:
+                yield task.name
+
+
+def mounted_at(job: Job, volume: str) -> tuple[str, ...]:
+    """What a volume records of the project that creates it, for the time after a purge."""
+    return tuple(
+        f"{job.id} {task.name} {mount.destination}"
+        for group in job.task_groups
+        for task in group.tasks
+        for mount in task.volume_mounts
+        if group.volumes[mount.volume].source == volume and not mount.read_only
+    )[:MOUNTED_AT_MAX]
+
+
+def _of_purged(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
+    for name in needs.bypassed:
+        yield f'`directory` would start the project without its data in the volume "{name}"'
+    mounts = {f"{job.id} {mount.service} {mount.target}": mount for mount in _mounts(job, {})}
+    continued = {place for name in needs.volumes.keys() & edition.volumes for place in mounted_at(job, name)}
+    for name in sorted(edition.mounted_at.keys() - {*needs.volumes, *needs.bypassed}):
+        for place in edition.mounted_at[name]:
+            if (new := mounts.get(place)) and place not in continued:
+                yield f'"{new.service}" had the volume "{name}" at {new.target}, and would get {new.source}'
+    own = {anonymous_name(job.id, group.name) for group in job.task_groups}
+    if not own <= edition.volumes:
+        for name in sorted(edition.volumes - own):
+            if name.startswith(f"{job.id}.") and name.endswith(".anonymous"):
+                yield f'the anonymous volumes of a former service would stay unused in the volume "{name}"'
 
 
 def _of_mounts(before: list[_Mount], after: list[_Mount]) -> Iterator[str]:
@@ -106,6 +171,6 @@ def _driver_mounts(task: Task) -> Iterator[_Mount]:
         elif source.startswith("/"):
             yield host_path(source, target, is_writable=not block.get("readonly"))
         elif block.get("type") == "volume":
-            yield _Mount(task.name, target, source or "an anonymous volume", is_writable=True)
+            yield _Mount(task.name, target, source or _ANONYMOUS, is_writable=True)
         else:
             yield _Mount(task.name, target, "the job's files" if source else "a tmpfs", is_writable=False)

@@ -108,7 +108,7 @@ def _needs(project: Project, services: list[Service], edition: Edition, options:
     needs = Needs(
         existing=edition.volumes,
         deployed_job=edition.job,
-        knows_grants=edition.feature_level >= SEEDS_SINCE and edition.is_current,
+        is_current=edition.feature_level >= SEEDS_SINCE and edition.is_current,
         place=choose_place(project, services, edition, options),
         backup=_backup(project),
     )

@@ -61,6 +61,7 @@ class Deployed(NamedTuple):
     common_level: int = 0
     #: by the name of the volume.
     registered: Mapping[str, Registered] = MappingProxyType({})
+    mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
 
 
@@ -81,6 +82,7 @@ class Edition(NamedTuple):
     #: the job may use what feature level 5 has brought.
     is_current: bool = True
     registered: Mapping[str, Registered] = MappingProxyType({})
+    mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
 
 
@@ -115,6 +117,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             has_private_ports=deployed.has_private_ports,
             is_current=deployed.common_level >= SEEDS_SINCE,
             registered=deployed.registered,
+            mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
         )
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"

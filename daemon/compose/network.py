@@ -106,7 +106,7 @@ class Network:
         new["all_addresses"] = (self._has_private_ports and address in ("0.0.0.0", "::")) or None
         new["address"] = address if is_specific else None
         same = ("static", "address", "loopback") if protocol else ("static", "address")
-        while label in self._ports and any(self._ports[label][0].get(key) != new[key] for key in same):
+        while label in self._ports and _differs(self._ports[label][0], new, same):
             label += "_too"
         known, _ = self._ports.setdefault(label, (new, entry.range))
         if known["protocol"] != protocol:
@@ -193,6 +193,14 @@ class Network:
             service.warn("dns", "these name servers do not know the names of the other services")
         if self.mode != "bridge" and len(service.project.section("services")) > 1:
             service.warn("network_mode", "this service and the others cannot reach each other by name")
+
+
+def _differs(known: dict[str, Any], new: dict[str, Any], keys: Iterable[str]) -> bool:
+    """Whether they must be two ports. One protocol must not make the other public."""
+    is_other_protocol = known["protocol"] not in (None, new["protocol"])
+    if is_other_protocol and known.get("all_addresses") != new["all_addresses"]:
+        return True
+    return any(known.get(key) != new[key] for key in keys)
 
 
 def _aliases(names: Iterable[str | None]) -> list[str]:

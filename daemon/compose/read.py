@@ -5,12 +5,15 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import field
 from msgspec.structs import replace
 
-from daemon.compose.abandoned import abandoned
+from daemon.compose.abandoned import abandoned, covered, must_stop_first
 from daemon.compose.convert import convert
 from daemon.compose.edition import Edition, LookUp, choose
 from daemon.compose.project import Options, Project, load
@@ -57,23 +60,31 @@ def read_compose(data: bytes, name: str, options: Options, look_up: LookUp | Non
     return _counted(ComposeResult(None, ordered(found), JobSource()))
 
 
-def written_paths(data: bytes, name: str, options: Options) -> list[Path]:
-    """The real paths on this machine that the services mount without `:ro`; none if the file has errors."""
-    try:
-        project, _ = _load(decode_text(data, name)[0], options, None, [])
-    except DiagnosticError:
-        return []
-    mounts = (
-        mount
-        for service in project.section("services").values()
-        for mount in service.plain().get("volumes", ())
-    )
-    paths = (
-        each.get("local") or each.get("source")
-        for each in mounts
-        if each["type"] == "bind" and not each.get("read_only")
-    )
-    return [Path(os.path.realpath(path)) for path in paths if path and "\0" not in path]
+def mounted_paths(data: bytes, name: str, options: Options) -> dict[Path, bool]:
+    """The real paths on this machine that services of any profile mount, and whether one may write there."""
+    found: dict[Path, bool] = {}
+    # a profile that is off may lack its files
+    for profiles in (options.profiles, ["*"]):
+        with suppress(DiagnosticError):
+            source = decode_text(data, name)[0]
+            project, _ = _load(source, dataclasses.replace(options, profiles=profiles), None, [])
+            for path, is_writable in _binds(project):
+                if path and "\0" not in path:
+                    real = Path(os.path.realpath(path))
+                    found[real] = found.get(real, False) or is_writable
+    return found
+
+
+def _binds(project: Project) -> Iterator[tuple[str, bool]]:
+    for service in project.section("services").values():
+        for mount in service.plain().get("volumes", ()):
+            # a relative folder may have been writable before
+            if "local" in mount or (mount["type"] == "bind" and not mount.get("read_only")):
+                yield mount.get("local") or mount.get("source", ""), not mount.get("read_only")
+    for volume in project.section("volumes").values():
+        options = volume.plain().get("driver_opts")
+        if isinstance(options, dict) and str(options.get("device")).startswith("/"):
+            yield options["device"], True
 
 
 def _update(
@@ -95,8 +106,13 @@ def _update(
             if result.job is not None:
                 former.needs.successor = result.job, result.source, result.needs
             return former
+    if result.job is not None and (late := next(must_stop_first(result.job, edition), "")):
+        message = f'this update moves the files that "{late}" has written into a volume, which others use first'
+        advice = f"this once, run `encamp job stop {shlex.quote(project.name)}` first; the files are kept"
+        return ComposeResult(None, (error(message, None, suggestion=advice),), JobSource())
     if result.job is None or options.discards:
         return result
+    result.needs.covered = covered(result.job, edition)
     advice = "undo that change; or copy the data yourself, and run `encamp job run -discard`"
     refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
     return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result

@@ -52,14 +52,16 @@ class Needs:
     deployed: dict[str, Task] = field(default_factory=dict, repr=False)
     #: of the cluster that runs them.
     feature_level: int = field(default=0, repr=False)
-    #: the command can ask the nodes what they allow.
-    knows_grants: bool = False
+    #: there is a cluster, and all its agents have feature level 5.
+    is_current: bool = False
     deployed_job: Job | None = field(default=None, repr=False)
     place: InPlace = field(default_factory=InPlace)
     #: by the absolute form of a relative path.
     homes: dict[Path, Home] = field(default_factory=dict)
     #: the volumes of relative paths that the project does not use, because of `directory`.
     bypassed: list[str] = field(default_factory=list)
+    #: see `abandoned.covered`.
+    covered: dict[str, dict[str, str]] = field(default_factory=dict)
     #: for all its own volumes.
     backup: BackupPolicy | None = None
     #: for an unchanged job of an earlier version: what takes its place if its containers are replaced after all.
@@ -219,7 +221,7 @@ class Storage:
         is_deployed = before is not None and any(
             each.startswith(f"{source}:") for each in before.config.get("volumes", ())
         )
-        if not (is_deployed or self.needs.knows_grants):
+        if not (is_deployed or self.needs.is_current):
             advice = f"its agent must allow that: {' '.join(allowing([source]).split())}"
             self.service.warn(entry, f"{source} is a path on the node", advice)
 

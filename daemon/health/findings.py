@@ -211,14 +211,14 @@ def _agents(facts: Facts) -> _Found:
 
 
 def _hosts(facts: Facts) -> _Found:
-    names: dict[HostNote, list[str]] = {}
+    names: dict[HostNote, set[str]] = {}
     for each in facts.agents:
         for note in each.said.host_notes:
-            names.setdefault(note, []).append(each.name)
+            names.setdefault(note, set()).add(each.name)
     # those with commands first, because each machine may have a note about its own address
     notes = sorted(names, key=lambda note: not note.commands)
     for note in notes[:_LISTED_MAX]:
-        yield "note", f"on {_names(names[note])}, {note.text}", note.remedy
+        yield "note", f"on {_names(list(names[note]))}, {note.text}", note.remedy
     if others := {name for note in notes[_LISTED_MAX:] for name in names[note]}:
         yield (
             "note",

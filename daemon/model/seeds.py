@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 from enum import Enum
 
-from daemon.model.job import Task
+from daemon.model.job import COMPOSE_META, Job, Task, TaskGroup
 
 #: the feature level of seeds and subpaths.
 SEEDS_SINCE = 5
@@ -78,6 +78,28 @@ def writable_copies(task: Task) -> Iterator[tuple[str, str]]:
             and _COPY.fullmatch(str(mount.get("source")))
         ):
             yield str(mount["target"]), str(mount["source"])
+
+
+def lasting_copies(job: Job, group: TaskGroup, task: Task) -> list[str]:
+    """The targets of those, unless the service is declared as stateless. A project of edition 1 has no mark."""
+    has_state = group.keep_anonymous_volumes if COMPOSE_META in job.meta else job.colocate
+    return [target for target, _ in writable_copies(task)] if has_state and task.driver == "docker" else []
+
+
+def hidden_data(current: Job, wanted: Job) -> str:
+    """Why `wanted` must not follow: it would give a service a fresh copy in place of its seeded volume. Or ""."""
+    tasks = (task for group in current.task_groups for task in group.tasks)
+    seeded = {mount.destination for task in tasks for mount in task.volume_mounts if mount.seed}
+    if not seeded:
+        return ""
+    for group in wanted.task_groups:
+        for task in group.tasks:
+            if targets := seeded.intersection(lasting_copies(wanted, group, task)):
+                return (
+                    f'that version would start "{task.name}" without its data at {min(targets)}, which has moved '
+                    "into a volume; run its Compose file with encamp 0.5 or newer"
+                )
+    return ""
 
 
 def mount_blocks(task: Task) -> list[Mapping[str, object]]:

@@ -38,6 +38,7 @@ VOLUME_STATES = (PENDING, READY, UNAVAILABLE, DELETING)
 MKDIR = "mkdir"
 #: ends the name of the volume that is the folder of a Compose project.
 FOLDER_SUFFIX = "..folder"
+MOUNTED_AT_MAX = 50
 #: the kinds of operations, and the feature level that has added them and bindings.
 MOVE, RESTORE, BACKUP = "move", "restore", "backup"
 OPERATIONS_SINCE = 4
@@ -173,7 +174,7 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"),
             OPERATIONS_SINCE,
         )
-        | dict.fromkeys(("identity", "adoption", "is_unfilled"), PAUSES_SINCE)
+        | dict.fromkeys(("identity", "adoption", "is_unfilled", "mounted_at"), PAUSES_SINCE)
     )
 
     id: str
@@ -213,6 +214,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     adoption: Adoption = Adoption.NONE
     #: it waits for an import or a restore.
     is_unfilled: bool = False
+    #: `PROJECT SERVICE PATH` for each mount for which a Compose project has created it.
+    mounted_at: tuple[str, ...] = ()
 
     @property
     def key(self) -> tuple[str, str, str]:

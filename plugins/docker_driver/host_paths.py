@@ -10,10 +10,10 @@ from pathlib import Path
 IDENTITIES_ATTRIBUTE = "unique.driver.docker.volumes.identities"
 
 
-def identity_of(path: str) -> str:
-    """The same only for that directory, at that path, on this machine; "" if it cannot be reached. Blocking."""
+def identity_of(path: Path, anchor: Path) -> str:
+    """The same only for that path on this machine, or "". `anchor`: itself, or a parent while it is missing. Blocks."""
     try:
-        facts = Path(path).stat()
+        facts = anchor.stat()
         boot = Path("/proc/sys/kernel/random/boot_id").read_text()
     except OSError:
         return ""
@@ -37,4 +37,7 @@ class Identities:
         return self._known
 
     def _read(self) -> None:
-        self._known = ",".join(identity_of(path) for path in self._paths() if os.path.isdir(path))
+        paths = (Path(os.path.realpath(path)) for path in self._paths())
+        self._known = ",".join(
+            identity_of(path, next(filter(os.path.exists, (path, *path.parents)))) for path in paths
+        )

@@ -55,14 +55,16 @@ class NetworkProbe(Fingerprinter):
         known = {name: ordered(found) for name, found in self.addresses().items()}
         chosen = str(context.overrides.get("network_interface") or "")
         if wanted := context.overrides.get("network_address"):
-            chosen = _put_first(known, str(ipaddress.ip_address(wanted)))
+            chosen = _put_first(known, str(wanted))
         if chosen and not known.get(chosen):
             names = ", ".join(sorted(name for name, found in known.items() if found)) or "none"
             raise ValueError(
                 f"client.network_interface {chosen!r} is not up or has no address (usable: {names})"
             )
         addresses = tuple((name, address) for name in sorted(known) for address in known[name])
-        device = chosen or _default(context, known)
+        device = chosen
+        if not (chosen or wanted):
+            device = _default(context, known)
         if not device:
             return ProbeResult(resources=NodeResources(networks=(), addresses=addresses))
         others = [
@@ -77,13 +79,16 @@ class NetworkProbe(Fingerprinter):
         )
 
 
-def _put_first(known: Addresses, address: str) -> str:
-    """Returns its interface. Raises ValueError if none has it, because another address might be a public one."""
-    for name, found in known.items():
-        if address in found:
-            found.sort(key=lambda each: each != address)
-            return name
-    raise ValueError(f"client.network_address {address} is on no interface that is up")
+def _put_first(known: Addresses, wanted: str) -> str:
+    """Returns its interface, or "". Only a neighbour may stand in for it: any other address might be a public one."""
+    for near in (wanted, f"{wanted}/{64 if ':' in wanted else 24}"):
+        network = ipaddress.ip_network(near, strict=False)
+        for name, found in known.items():
+            if matching := [each for each in found if ipaddress.ip_address(each) in network]:
+                found.remove(matching[0])
+                found.insert(0, matching[0])
+                return name
+    return ""
 
 
 def ordered(addresses: list[str]) -> list[str]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from daemon.api.resource import PlainResource
+from daemon.api.volumes import VOLUME_LIST
 from daemon.cli import job_file, spec_file
 from daemon.cli.apply.resources import (
     KINDS,
@@ -37,8 +38,8 @@ from daemon.jobspec.diagnostics import Diagnostic, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
-from daemon.model.errors import InvalidInput
-from daemon.model.volume import DynamicVolume
+from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.volume import FOLDER_SUFFIX, DynamicVolume
 
 if TYPE_CHECKING:
     from daemon.compose.edition import Deployed
@@ -77,6 +78,7 @@ class Folder:
     _left_out: list[Path] = field(default_factory=list, init=False)
     #: the real paths that services write to, with their Compose files.
     _mounted: dict[Path, Path] = field(default_factory=dict, init=False)
+    _in_place: set[Path] = field(default_factory=set, init=False)
     #: the files and folders that have yielded no resource.
     _passed: list[Path] = field(default_factory=list, init=False)
 
@@ -139,6 +141,7 @@ class Folder:
         return keys, self.unread()
 
     def _all(self) -> Iterator[tuple[Resource, Path]]:
+        self._note_folders_in_place()
         files = [file for file in list(self._files()) if not self._is_data(file)]
         included = {path for file in files for path in self._includes(file)}
         for file in files:
@@ -178,19 +181,34 @@ class Folder:
 
     def _note_mounts(self, file: Path) -> None:
         """Whoever can upload a file to a service must not declare jobs. No service writes to a watcher's checkout."""
-        from daemon.compose.read import written_paths
+        from daemon.compose.read import mounted_paths
 
         if not self.root:
             with suppress(InvalidInput, OSError):
-                paths = written_paths(self._data(file), str(file), self._compose_options(file, ""))
-                self._mounted.update(dict.fromkeys(paths, file))
+                paths = mounted_paths(self._data(file), str(file), self._compose_options(file, ""))
+                for path, is_writable in paths.items():
+                    if is_writable or file.resolve().parent in path.parents:
+                        self._mounted[path] = file
+
+    def _note_folders_in_place(self) -> None:
+        """A service may have written to any subfolder of these, even if no file says so any more."""
+        if self.session is None or self.root:
+            return
+        with suppress(PermissionDenied, InvalidInput):
+            for page in self.session.pages(VOLUME_LIST, namespace="*"):
+                own = (each for each in page.volumes if (each.copy_of or each.name).endswith(FOLDER_SUFFIX))
+                self._in_place.update(Path(each.host_path) for each in own)
 
     def _is_data(self, path: Path) -> bool:
         """Whether a service may have written it. A mount with the project's own file in it cannot be told apart."""
         real = Path(os.path.realpath(path))
         files = {self._mounted[each]: each for each in (real, *real.parents) if each in self._mounted}
         if not any(not file.resolve().is_relative_to(mounted) for file, mounted in files.items()):
-            return False
+            if real.parent not in self._in_place or not real.is_dir():
+                return False
+            self._warnings.append(
+                warning(f"{path} is not read: its parent is a project that is mounted in place", None)
+            )
         # it may have declared something before it was mounted, which must not be pruned
         self._passed.append(path)
         return True

@@ -476,6 +476,10 @@ def project_volume(job: Job, name: str) -> DynamicVolume:
 
 def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
     volume = replace(project_volume(job, name), backup=needs.backup, node_id=needs.place.node_id)
+    if needs.is_current:
+        from daemon.compose.abandoned import mounted_at
+
+        volume = replace(volume, mounted_at=mounted_at(job, name))
     if name == needs.place.volume:
         path = os.path.normpath(needs.place.directory)
         return replace(volume, plugin_id="", host_path=path, parameters={}, constraints=())
@@ -485,7 +489,7 @@ def _own_volume(job: Job, needs: Needs, name: str) -> DynamicVolume:
     source = Path(needs.sources[name])
     if source.is_absolute() and source.is_dir():
         facts = source.stat()
-        access = {"uid": str(facts.st_uid), "gid": str(facts.st_gid), "mode": f"{facts.st_mode & 0o777:04o}"}
+        access = {"uid": str(facts.st_uid), "gid": str(facts.st_gid), "mode": f"{facts.st_mode & 0o7777:04o}"}
         return replace(volume, parameters=access)
     return volume
 

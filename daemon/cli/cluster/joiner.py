@@ -109,7 +109,7 @@ class Joiner:
 
     def offer(self) -> JoinOffer:
         """Raises: Conflict, if this machine does not fit."""
-        offer = self.present(JOIN_CHECK)
+        offer = self.present(JOIN_CHECK, knows_private_ports=True)
         _refuse(misfits(offer, LEVEL, encamp.__version__, time.time_ns()))
         return offer
 
@@ -119,7 +119,9 @@ class Joiner:
             name: advertised(config, name, getattr(config.ports, name)) for name in ("rpc", "serf", "raft")
         }
         with listening(config) as udp:
-            offer = self.present(JOIN_CHECK, listeners=tuple(own.values()), udp_listener=own["serf"])
+            offer = self.present(
+                JOIN_CHECK, knows_private_ports=True, listeners=tuple(own.values()), udp_listener=own["serf"]
+            )
             has_udp = bool(select.select([udp], [], [], 1.0)[0])
         closed = asyncio.run(unreachable([each for server in offer.servers for each in server.listeners]))
         found = [

@@ -16,10 +16,12 @@ from daemon.cli.cluster.machine import Machine
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.settings import contexts_path
+from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig
 from daemon.model.addresses import parse_ip
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.rpc.address import parse_address
+from plugins.fingerprint.network import ordered
 from plugins.private import replace_private_file
 
 
@@ -61,6 +63,8 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
             )
             return
         changed = _rewrite(machine, old, new)
+        if is_own and config.client.enabled and not config.client.bind_wildcard_default_host_network:
+            _move_tasks(console, machine, config, old, new)
         machine.restart(machine.config())
     console.line(f"Replaced {old} by {new} in {', '.join(map(str, changed))}, and restarted the agent.")
     for name in _update_contexts(old, new):
@@ -70,6 +74,24 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
             "On each machine that reaches no other server, run this before it counts as down, in about 40 s:"
         )
         console.line(f"    sudo encamp cluster set-address -old {old} {new}")
+
+
+def _move_tasks(console: Console, machine: Machine, config: AgentConfig, old: str, new: str) -> None:
+    """Private ports belong at the advertised address, also if that is now on another interface."""
+    name = config.client.network_interface
+    own = ordered([each.address for each in machine_interfaces() if each.name == name])
+    if not config.client.network_address and own[:1] != [new] and machine.config_file.exists():
+        text = machine.config_file.read_bytes().decode("latin-1")
+        changed = re.sub(
+            rf'network_interface( *)= "{re.escape(name)}"', rf'network_address  \1= "{new}"', text
+        )
+        _write({machine.config_file: changed})
+        if changed == text:
+            console.warn(f'the ports of tasks do not follow; set client.network_address = "{new}" for that')
+    if not is_missing(old):
+        console.warn(
+            f"running allocations keep their ports at {old}, until `encamp job restart -reschedule JOB`"
+        )
 
 
 def _default_old(config: AgentConfig) -> str:

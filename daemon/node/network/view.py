@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ _HOSTNAME = re.compile(
     r"(?=.{1,64}\Z)[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*\Z"
 )
 _RESOLVER = Path("/etc/resolv.conf")
+_RESOLVER_MAX = 1 << 16
 #: the name servers behind a local one (systemd-resolved), which tasks cannot reach from another network.
 _BEHIND = Path("/run/systemd/resolve/resolv.conf")
 
@@ -70,14 +72,7 @@ def task_network(
         hosts = hosts_file(network.address, hostname, extra, network.gateway)
     except ValueError as error:
         raise DriverError(str(error)) from None
-    own, usual = _filled(wanted.dns or DNSConfig(), texts), inherited(_resolver(), network.name_server)
-    if network.is_only_name_server:
-        # musl asks all servers at once, and takes the first denial
-        usual = msgspec.structs.replace(usual, servers=(network.name_server,))
-    if wanted.aliases or wanted.segments:
-        # as in Docker: a search domain must not get the chance to answer for `db`
-        usual = msgspec.structs.replace(usual, options=(*usual.options, "ndots:0"))
-    files = {"hosts": hosts, "resolv.conf": resolver_file(own, network.dns, usual)}
+    files = {"hosts": hosts, "resolv.conf": _resolver_text(network, wanted, texts)}
     for name, text in files.items():
         file = directory / f"{task}.{name}"
         file.write_text(text)
@@ -88,6 +83,33 @@ def task_network(
         hosts_file=str(directory / f"{task}.hosts"),
         resolver_file=str(directory / f"{task}.resolv.conf"),
     )
+
+
+def _resolver_text(network: AllocNetwork, wanted: Network, texts: Interpolator) -> str:
+    own, usual = _filled(wanted.dns or DNSConfig(), texts), inherited(_resolver(), network.name_server)
+    if network.is_only_name_server:
+        # musl asks all servers at once, and takes the first denial
+        usual = msgspec.structs.replace(usual, servers=(network.name_server,))
+    if wanted.aliases or wanted.segments:
+        # as in Docker: a search domain must not get the chance to answer for `db`
+        usual = msgspec.structs.replace(usual, options=(*usual.options, "ndots:0"))
+    return resolver_file(own, network.dns, usual)
+
+
+def refresh_name_servers(network: AllocNetwork, wanted: Network, texts: Interpolator) -> None:
+    """For running tasks, after a start of the agent: it may have begun or ceased to be their only name server."""
+    if "${" in repr(wanted.dns):
+        return  # only each task knows these values
+    text = _resolver_text(network, wanted, texts)
+    for path in Path(network.directory).glob("*.resolv.conf"):
+        # in place, because the task has mounted this very file
+        with suppress(OSError), path.open("r+", errors="replace") as file:
+            listed = read_resolver(file.read(_RESOLVER_MAX)).servers
+            # any other is the task's own, such as that of a VPN client
+            if listed[:1] == (network.gateway,) and listed != read_resolver(text).servers:
+                file.seek(0)
+                file.write(text)
+                file.truncate()
 
 
 def resolver_mount(

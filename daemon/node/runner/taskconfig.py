@@ -173,7 +173,7 @@ def build(
     on_host = name_servers(node.name_servers.host, on_host=True)
     on_engine = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
     if mode == "bridge":
-        network = task_network(placed.network, _wanted_network(placed), name, config, interpolator)
+        network = task_network(placed.network, wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
         dns = placed.group.networks[0].dns if placed.group.networks else None
         # an engine writes the file itself, and knows which network its container is in
@@ -213,7 +213,7 @@ def build(
     )
 
 
-def _wanted_network(placed: Placed) -> Network:
+def wanted_network(placed: Placed) -> Network:
     """Without the name servers to which the node's own forwards."""
     wanted, network = placed.group.networks[0], placed.network
     if (

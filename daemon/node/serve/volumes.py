@@ -43,6 +43,8 @@ class VolumeEndpoints:
         from daemon.node.volumes import seeded
 
         def compare(path: str) -> list[str]:
+            if request.hidden:
+                return seeded.filled(path, request.hidden)
             with seeded.opened(path) as volume:
                 conflicts = volume.conflicts(request.digests)
                 volume.prefer({each: request.digests[each] for each in conflicts} if request.wins else {})

@@ -12,7 +12,7 @@ import os
 import shutil
 import stat
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 import msgspec
@@ -173,6 +173,8 @@ class SeededVolume:
                 words, pass_fds=(source.fd, root.fd), capture_output=True, timeout=_COPY_S, check=True
             )
         except (subprocess.CalledProcessError, subprocess.TimeoutExpired) as error:
+            with suppress(OSError):
+                root.remove(_INCOMPLETE)
             raise OSError(
                 f"cannot copy {name}: {(error.stderr or b'').decode(errors='replace')[-300:]}"
             ) from None
@@ -197,6 +199,25 @@ def opened(path: str) -> Iterator[SeededVolume]:
     with Folder.at(path) as root:
         fcntl.flock(root.fd, fcntl.LOCK_EX)
         yield SeededVolume(root)
+
+
+def differs(parent: Folder, name: str, base: Mapping[str, str]) -> bool:
+    """Whether the entry has other files than that seed. Raises: OSError."""
+    inners = [inner for inner, facts in _walk(parent, name) if not stat.S_ISDIR(facts.st_mode)]
+    return len(inners) != len(base) or any(
+        base.get(DATA + inner) != _digest(parent, name + inner) for inner in inners
+    )
+
+
+def filled(path: str, folders: Iterable[str]) -> list[str]:
+    """Those folders of a volume that exist and have entries. Raises: OSError."""
+    found = []
+    with Folder.at(path) as root:
+        for inner in folders:
+            with suppress(FileNotFoundError, NotADirectoryError), root.reach(inner.split("/")) as folder:
+                if folder.names():
+                    found.append(inner)
+    return found
 
 
 def _open(root: Folder, path: str, flags: int = os.O_RDONLY) -> int:

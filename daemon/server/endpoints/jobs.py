@@ -25,6 +25,7 @@ from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
 from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
 from daemon.model.rollout import for_region
+from daemon.model.seeds import hidden_data
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
@@ -122,6 +123,8 @@ class JobEndpoints:
         job = self._admit(request, call)
         require_priority(self._context, job.namespace, request.eval_priority, "Eval priority")
         require_volumes(job, call)
+        if (current := self._context.state.job(*job.key)) and (why := hidden_data(current, job)):
+            raise InvalidInput(f"job {job.id!r} was not updated: {why}")
         source = request.submission
         notes_counts = self._context.state.feature_level >= JobSource.newer["written_counts"]
         if (

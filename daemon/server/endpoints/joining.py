@@ -108,6 +108,10 @@ class JoinEndpoints:
     async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:
         """Describe the cluster to a machine with a valid token."""
         token, state, config = self._valid(request), self._context.state, self._config
+        if WILDCARD in config.inherited and not request.knows_private_ports:
+            raise InvalidInput(
+                "this cluster keeps its ports private, which needs encamp 0.5 or newer on this machine"
+            )
         offer = api.JoinOffer(
             index=state.index,
             role=token.role,

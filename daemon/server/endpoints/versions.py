@@ -9,6 +9,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
+from daemon.model.seeds import hidden_data
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.authorize import require_volumes
 from daemon.server.endpoints.base import Endpoints
@@ -50,6 +51,8 @@ class VersionEndpoints(Endpoints):
             raise NotFound(
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
+        if why := hidden_data(job, version):
+            raise InvalidInput(f"job {job.id!r} was not reverted: {why}")
         require_volumes(version, call)
         require_places(state, version, call.rights, f"set to version {version.version}")
         if version.priority > job.priority:

@@ -254,12 +254,14 @@ class VolumeDataEndpoints:
     async def check_seed(self, request: api.SeedRequest, call: Call) -> api.SeedResponse:
         """Pass on the node's comparison. Raises: InvalidInput."""
         volume = self._volume(request)
-        if not volume.name.endswith(SEEDED_SUFFIX):
-            raise InvalidInput(f'volume "{volume.name}" has no relative mount of a Compose project')
+        if not volume.name.endswith(".anonymous" if request.hidden else SEEDED_SUFFIX):
+            raise InvalidInput(f'volume "{volume.name}" has no such mount of a Compose project')
         if not all(path.split("/")[0] == DATA and ".." not in path.split("/") for path in request.digests):
             raise InvalidInput(f"the paths of a seed must be below {DATA}")
+        if any(".." in path.split("/") for path in request.hidden):
+            raise InvalidInput("a folder must be inside the volume")
         found: api.SeedResponse = await self._ask_node(
-            api.CHECK_SEED, volume, call, digests=request.digests, wins=request.wins
+            api.CHECK_SEED, volume, call, digests=request.digests, wins=request.wins, hidden=request.hidden
         )
         return found
 

@@ -16,7 +16,7 @@ from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.node import VOLUME_PROBLEM, Node
-from daemon.model.volume import DELETING, READY, UNAVAILABLE, Adoption, DynamicVolume, settled
+from daemon.model.volume import DELETING, MOUNTED_AT_MAX, READY, UNAVAILABLE, Adoption, DynamicVolume, settled
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -52,6 +52,7 @@ class VolumeEndpoints:
             copy_of="",
             superseded_by="",
             identity="",
+            mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
             adoption=Adoption.NONE,
             backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
         )

@@ -144,6 +144,7 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         identity=stored.identity,
         adoption=stored.adoption,
         is_unfilled=stored.is_unfilled,
+        mounted_at=stored.mounted_at,
         operation=stored.operation,
         node_id=stored.node_id,
         node_pool=stored.node_pool,

@@ -17,6 +17,7 @@ from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
+from daemon.model.seeds import hidden_data
 from daemon.state.allocs.deployment_counts import restarted, stopped
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version
@@ -247,6 +248,8 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
     stable = newest_stable(draft.tables.old_versions.get(key) or ())
     if stable is None:
         return f"{words}; there is no stable version to revert to", -1
+    if why := hidden_data(job, stable):
+        return f"{words}; it was not reverted, because {why}", -1
     written, stable = stable, with_current_counts(stable, job, also=row.scaled_groups)
     if draft.tables.feature_level >= BUDGET_SINCE:
         stable = with_restrictions(stable, job)

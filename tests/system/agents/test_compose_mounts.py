@@ -14,7 +14,7 @@ from tests.released.sources import unpack
 from tests.support.banks import bank
 from tests.support.engine import api
 from tests.support.harness import wait_for
-from tests.support.images import BUSYBOX, ensure_busybox
+from tests.support.images import BUSYBOX, busybox_tar, ensure_busybox, import_image
 from tests.system.docs.test_compose_page import (
     agent,
     make_agent,
@@ -85,6 +85,12 @@ class Project:
         self.agent.run("job", "stop", "-purge", "shop", limit_s=60)
         self.run()
 
+    def collect(self):
+        self.agent.run("job", "stop", "shop", limit_s=60)
+        self.agent.run("system", "gc")
+        self.settings = {"in_place": False}
+        self.run()
+
     def edit(self):
         (self.folder / "settings/app.conf").write_text(text := f"edit {self.version}")
         self.update()
@@ -153,7 +159,7 @@ def test_a_file_that_both_sides_have_changed_needs_a_choice(agent, private_engin
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("action", ["update", "rename"])
+@pytest.mark.parametrize("action", ["update", "rename", "collect"])
 def test_a_project_of_the_last_release_keeps_its_containers_and_then_its_files(
     agent, private_engine, tmp_path, action
 ):
@@ -174,9 +180,13 @@ def test_a_project_of_the_last_release_keeps_its_containers_and_then_its_files(
     project.shell("echo -n other >/shared/app.conf", "other")
     project.run()
     assert len(agent.allocs("shop")) == 2
+    agent.run("job", "restart", "-yes", "-reschedule", "shop", limit_s=120)
+    project.check_and_write("moved")
     getattr(project, action)()
+    if action != "collect":
+        assert "without its data" in agent.run("job", "revert", "shop", "0", check=False).stderr
     project.check_and_write("new")
-    assert project.shell("cat /shared/log /shared/app.conf", "other") == "old,new,other"
+    assert project.shell("cat /shared/log /shared/app.conf", "other") == "old,moved,new,other"
 
 
 @pytest.mark.long
@@ -199,3 +209,21 @@ def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, t
     project.update()
     project.check_and_write("updated")
     assert (project.folder / "app.db").read_text() == ("" if folder == "shop" else "saved,later,")
+
+
+@pytest.mark.long
+def test_no_other_source_takes_the_place_of_data_unasked(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
+    with closing(api(private_engine.endpoint)) as client:
+        import_image(client, "store:1", busybox_tar(), ["VOLUME /data"])
+    store = project.others["store"] = IDLE | {"image": "store:1"}
+    project.run()
+    project.shell("touch /data/row", "store")
+    store["volumes"] = ["./empty:/data"]
+    assert 'hide the data at /data of "store"' in project.run(check=False).stderr
+    agent.run("job", "stop", "-purge", "shop", limit_s=60)
+    project.mounts = ["./empty:/named"]
+    project.others = {"renamed": store}
+    refusal = project.run(check=False).stderr
+    assert '"shop-named"' in refusal and '"shop.store.anonymous"' in refusal
+    project.run("-discard")

@@ -1,5 +1,7 @@
 """`cluster init`, `join` and `status` on machines with a public address, several on one interface, or only IPv6."""
 
+import os
+import re
 import sys
 
 import pytest
@@ -96,3 +98,27 @@ def test_the_advised_rule_opens_an_nftables_firewall_for_dns(machines):
     wait_for("the note", lambda: advised in first.status(), 30, first.status)
     first.shell(*advised.split())
     wait_for("its end", lambda: "nftables" not in first.status(), 30, first.status)
+
+
+def test_new_ports_follow_a_server_from_its_public_address_to_its_private_one(machines):
+    first, *_, desk = machines
+    for machine in (first, desk):
+        set_addresses(machine, f"{public(machine)}/24", f"{machine.ip}/24")
+    first.set_up("init", "-no-ingress", "-advertise", public(first))
+    first.run("cluster", "set-address", "-dir", str(first.dir), first.ip)
+    wait_for("the node", lambda: first.ip in first.as_root("node", "status", "-verbose", code=None), 60)
+    deploy(first)
+    wait_for("the task", lambda: responds(desk, first.ip, 5432))
+    assert not responds(desk, public(first), 5432)
+
+
+def test_running_tasks_do_not_keep_a_name_server_that_is_turned_off(machines):
+    first = machines[0]
+    first.set_up("init", "-no-ingress")
+    deploy(first)
+    with next(first.dir.glob("data/client/networks/*/*.resolv.conf")).open() as mounted:
+        assert re.findall("nameserver (.*)", mounted.read()) == ["172.26.64.1"]
+        first.restart_agent(
+            lambda: (first.dir / "config/more.hcl").write_text("client { serve_dns = false }")
+        )
+        wait_for("other servers", lambda: b"172.26.64.1" not in os.pread(mounted.fileno(), 9999, 0), 60)

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from daemon.model.resources import Network, Port
+from daemon.model.resources import AllocatedPort, Network, Port
 from tests.support.nodekit import Server, make_job
 from tests.support.own_network import HERE, ask, needs_networks, run
 from tests.system.node.test_bridge_networks import answers, bridged, echo, machine, node, port, ports
@@ -78,3 +78,10 @@ async def test_a_deployed_port_stays_with_its_job_through_a_drain_and_a_restart(
             found = await server.status(server.place(job, allocated_resources=resources), "running")
             assert "takes the connections of another program" in str(found)
             await answers("hello", HERE, 2022)
+
+
+async def test_a_private_node_without_an_address_opens_no_port(data_dir):
+    job = bridged(echo())
+    async with node(data_dir, bind_wildcard_default_host_network=False) as (server, _):
+        alloc = server.place(job, allocated_resources=ports(job, AllocatedPort(label="db", value=5432)))
+        assert "has lost its address" in str(await server.status(alloc, "failed"))

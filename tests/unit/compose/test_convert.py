@@ -311,3 +311,9 @@ def test_a_service_has_as_long_to_become_healthy_as_in_docker(job, timings, allo
         f"services: {{db: {{image: db, restart: always, healthcheck: {{test: ready, {timings}}}}}}}"
     ).task_groups
     assert allowed_s * SECOND < group.update.healthy_deadline_ns < group.update.progress_deadline_ns
+
+
+def test_a_public_udp_port_leaves_the_tcp_port_of_its_number_private(tmp_path):
+    job = read(tmp_path, one("ports: ['0.0.0.0:53:53/udp', '53:53']")).job
+    ports = job.task_groups[0].networks[0].reserved_ports
+    assert {each.protocol: each.all_addresses for each in ports} == {"udp": True, "tcp": False}

@@ -1,6 +1,7 @@
 """Where the data of a project goes."""
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.cli.apply.folder import Folder
 from daemon.cli.console import Console
@@ -10,6 +11,7 @@ from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.updates import is_destructive
+from daemon.model.defaults import canonicalize
 from tests.support.compose_projects import one, read, write
 
 
@@ -149,3 +151,15 @@ def test_replicas_restart_in_turn_for_a_secret_and_scaling_replaces_none(tmp_pat
     [template] = after.group("app").tasks[0].templates
     assert template.rolling is rolling
     assert not is_destructive(before, after, "app")
+
+
+def test_a_migration_never_runs_before_the_copy_of_its_application_is_merged(tmp_path):
+    rest = "  migration: {image: 'm:%d', volumes: [./conf:/conf]}\nname: p\n--- conf/db\n"
+    text = one("volumes: [./conf:/conf]\ndepends_on: [migration]", rest)
+    old = canonicalize(read(tmp_path, text % 1, lambda *_: Deployed(None, 4)).job)
+    assert "job stop p" in render(
+        read(tmp_path, text % 2, lambda *_: Deployed(old, 5, common_level=5)).errors
+    )
+    assert not read(
+        tmp_path, text % 2, lambda *_: Deployed(replace(old, stop=True), 5, common_level=5)
+    ).errors

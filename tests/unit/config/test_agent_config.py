@@ -153,6 +153,8 @@ client {
   memory_total_mb          = 4096
   disk_total_mb            = 100000
   network_interface        = "eth0"
+  network_address          = "10.0.0.1"
+  bind_wildcard_default_host_network = false
   bridge_network_name         = "tasks"
   bridge_network_subnet       = "10.200.0.0/16"
   bridge_network_hairpin_mode = false

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from daemon.model.seeds import lasting_copies
 from daemon.node.runner.hooks.base import TaskContext
 
 
@@ -38,6 +39,7 @@ TASK_HOOKS = [
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, delivers=True),
+    HookEntry(".seeds:CopiesHook", lambda c: lasting_copies(c.placed().job, c.placed().group, c.task)),
     HookEntry(".seeds:SeedsHook", lambda c: any(mount.seed for mount in c.task.volume_mounts)),
     HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),
 ]

@@ -7,15 +7,17 @@ import logging
 from collections.abc import Callable
 
 from daemon.aio.scope import Scope
+from daemon.model.node import PRIVATE_PORTS
 from daemon.model.tasks import EventType
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.programs import NetworkProblem
+from daemon.node.network.view import refresh_name_servers
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.taskconfig import NodeView, Placed, task_user
+from daemon.node.runner.taskconfig import NodeView, Placed, task_user, wanted_network
 from daemon.node.services.expanded import fault_of
 from daemon.node.services.registrations import interpolator_of
 from plugins.driver import Capabilities
@@ -67,6 +69,12 @@ class AllocSetupHook:
         if self._failure is not None:
             raise self._failure
         node = self._deps.view()
+        lacks_address = any(not port.host_ip for port in placed.alloc.allocated_resources.shared.ports)
+        if lacks_address and not again and PRIVATE_PORTS in node.facts.attributes:
+            # its ports would be open at all addresses
+            raise NetworkProblem(
+                "the node has lost its address; check client.network_interface and network_address"
+            )
         previous = ""
         if not again and placed.group.ephemeral_disk.is_inherited:
             previous = placed.alloc.previous_allocation or self._deps.drained_namesake(placed)
@@ -77,6 +85,9 @@ class AllocSetupHook:
                 placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
             )
         placed = placed.connected(network)
+        if again and network is not None and network.gateway:
+            texts = interpolator_of(placed, None, node)
+            await asyncio.to_thread(refresh_name_servers, network, wanted_network(placed), texts)
         if placed.group.services and not again:
             names = interpolator_of(placed, None, node)
             for service in placed.group.services:

@@ -1,33 +1,44 @@
 """Merges a task's seeds into their volumes before its first start.
 
-A project that an earlier version has deployed wrote to copies in its allocations. Those are merged too.
+A project that an earlier version has deployed writes to copies in its allocations. Those are kept, and merged first.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from typing import NamedTuple
+from pathlib import Path
 
 from daemon.aio.threads import in_thread
-from daemon.model.job import VolumeMount
-from daemon.model.seeds import DATA, sent_digests, writable_copies
+from daemon.model.job import Job, VolumeMount
+from daemon.model.seeds import DATA, lasting_copies
 from daemon.model.tasks import EventType
 from daemon.model.volume import source_of
-from daemon.node.runner.hooks.base import HookError, TaskHook
+from daemon.node.runner.hooks.base import HookError, TaskContext, TaskHook
 from daemon.node.runner.taskconfig import Start
-from daemon.node.volumes import seeded
+from daemon.node.volumes import kept_copies, seeded
 from daemon.node.volumes.site import User
 from plugins.folder import Folder
 
 _STOP_S = 600.0
 
 
-class _Copy(NamedTuple):
-    owner: User
-    task: str
-    #: below the task's directory.
-    source: str
+def _kept_root(context: TaskContext) -> Path:
+    """Beside the directory of all allocations."""
+    return context.layout.task(context.name).parents[2] / "kept-copies"
+
+
+class CopiesHook(TaskHook):
+    """For a task that has such copies. It follows the templates, which write them."""
+
+    async def prestart(self, start: Start) -> None:
+        context = self.context
+        await in_thread(
+            kept_copies.take_back, _kept_root(context), context.placed(), context.layout, context.name
+        )
+
+    async def stop(self) -> None:
+        context = self.context
+        await in_thread(kept_copies.keep, _kept_root(context), context.placed(), context.layout, context.name)
 
 
 class SeedsHook(TaskHook):
@@ -35,50 +46,58 @@ class SeedsHook(TaskHook):
 
     async def prestart(self, start: Start) -> None:
         placed = self.context.placed()
-        # outer mounts first
-        for mount in sorted(self.context.task.volume_mounts, key=lambda mount: mount.subpath):
-            if not mount.seed:
-                continue
+        for mount in {
+            mount.volume: mount for mount in self.context.task.volume_mounts if mount.seed
+        }.values():
             request = placed.group.volumes[mount.volume]
             volume = start.volumes.get(source_of(request, placed.alloc.index))
             if volume is None or request.read_only:
                 raise HookError(f"a seed needs a writable dynamic volume, and {request.source!r} is none")
-            copies = list(self._copies(mount))
+            holders = self._holders(mount.volume)
             try:
                 async with asyncio.timeout(_STOP_S):
-                    for copy in copies:
-                        await copy.owner.done.wait()
+                    for holder, _ in holders:
+                        await holder.done.wait()
             except TimeoutError:
                 raise HookError(
-                    f"the allocation with the files of {mount.destination} is still running"
+                    f"an allocation with the files of {mount.destination} is still running"
                 ) from None
-            for text in await in_thread(self._merge, volume.path, mount, copies):
+            for text in await in_thread(self._merge, volume.path, mount, holders):
                 self.context.note(f'Volume "{volume.name}": {text}', EventType.TASK_SETUP)
 
-    def _copies(self, mount: VolumeMount) -> Iterator[_Copy]:
-        """The last ones of this task, and of those that the job no longer has."""
+    def _holders(self, label: str) -> list[tuple[User, str]]:
+        """The last allocations whose tasks have a copy that belongs into the volume."""
         job = self.context.placed().job
-        others = {task.name for group in job.task_groups for task in group.tasks} - {self.context.name}
-        latest: dict[tuple[str, str], _Copy] = {}
+        latest: dict[tuple[str, str], tuple[User, str]] = {}
         for owner in sorted(
             self.context.deps.allocations_of(job), key=lambda each: each.placed.alloc.create_index
         ):
-            for task in owner.placed.group.tasks:
-                source = dict(writable_copies(task)).get(mount.destination)
-                if source and task.name not in others:
-                    latest[owner.placed.alloc.name, task.name] = _Copy(owner, task.name, source)
-        for copy in latest.values():
-            # another replica is merged by its own replacement
-            if copy.owner.done.is_set() or copy.owner.is_leaving or copy.task != self.context.name:
-                yield copy
+            placed = owner.placed
+            for task in placed.group.tasks:
+                targets = lasting_copies(placed.job, placed.group, task)
+                if any(_subpath(job, label, task.name, target) for target in targets):
+                    latest[placed.alloc.name, task.name] = owner, task.name
+        # one that still serves is replaced after this one, and merged then
+        return [(owner, task) for owner, task in latest.values() if owner.done.is_set() or owner.is_leaving]
 
-    def _merge(self, path: str, mount: VolumeMount, copies: list[_Copy]) -> list[str]:
+    def _merge(self, path: str, mount: VolumeMount, holders: list[tuple[User, str]]) -> list[str]:
         """Returns events. Blocking. Raises: OSError."""
-        is_whole = mount.subpath == DATA
+        job, root = self.context.placed().job, _kept_root(self.context)
+        events = []
         with seeded.opened(path) as volume:
-            events = [] if is_whole else self._merge_seed(volume, mount)
-            for copy in copies:
-                events += _merge_copy(volume, copy, mount.subpath)
+            # they may have ended under an earlier version
+            for holder, task in holders:
+                kept_copies.keep(root, holder.placed, holder.layout, task)
+            copies = [
+                (inside, kept)
+                for kept in kept_copies.listed(root, job.key)
+                if (inside := _subpath(job, mount.volume, kept.record.task, kept.record.target))
+            ]
+            # outer paths first
+            for inside, kept in sorted(copies, key=lambda copy: copy[0]):
+                if inside != DATA:
+                    events += self._merge_seed(volume, mount)
+                events += _merge_copy(volume, kept, inside)
             return events + self._merge_seed(volume, mount)
 
     def _merge_seed(self, volume: seeded.SeededVolume, mount: VolumeMount) -> list[str]:
@@ -93,17 +112,21 @@ class SeedsHook(TaskHook):
         )
 
 
-def _merge_copy(volume: seeded.SeededVolume, copy: _Copy, inside: str) -> list[str]:
-    placed, directory = copy.owner.placed, copy.owner.layout.task(copy.task)
-    folder, name = copy.source.split("/")
-    if not (directory / copy.source).exists():  # path: the copy is opened without following links
-        return []
-    key = f"{placed.alloc.id[:8]}-{copy.task}-{name}"
-    base = sent_digests(placed.task(copy.task), copy.source)
-    with Folder.at(directory.parent) as root, root.reach((copy.task, folder)) as source:
-        conflicts = volume.merge_copy(key, source, name, base, inside)
+def _subpath(job: Job, label: str, name: str, target: str) -> str:
+    """What that task now has of the volume at `target`, or "". If it is gone, any task may be its successor."""
+    tasks = [task for group in job.task_groups for task in group.tasks]
+    successors = [task for task in tasks if task.name == name] or tasks
+    mounts = (mount for task in successors for mount in task.volume_mounts if mount.seed)
+    return next(
+        (mount.subpath for mount in mounts if (mount.volume, mount.destination) == (label, target)), ""
+    )
+
+
+def _merge_copy(volume: seeded.SeededVolume, kept: kept_copies.Kept, inside: str) -> list[str]:
+    key = kept.directory.name
+    with Folder.at(kept.directory) as source:
+        conflicts = volume.merge_copy(key, source, DATA, kept.record.base, inside)
+    kept.remove()
     if not conflicts:
         return []
-    return [
-        f"the version of {', '.join(conflicts[:5])} that {placed.alloc.name} had is in {seeded.PREVIOUS}/{key}"
-    ]
+    return [f"what {kept.record.alloc_name} had in {', '.join(conflicts[:5])} is in {seeded.PREVIOUS}/{key}"]
