@@ -66,10 +66,10 @@ Digests = Annotated[dict[Text, Annotated[str, Meta(max_length=64)]], Meta(max_le
 
 
 class SeedRequest(VolumeWrite, frozen=True, kw_only=True):
-    """Compare a seed with its volume. `wins`: when it is merged, it replaces the files that conflict now."""
+    """Compare a seed with its volume. `wins`: whether it replaces the files that conflict; None: only look."""
 
     digests: Digests = {}
-    wins: bool = False
+    wins: bool | None = None
     #: instead: the folders that new mounts would hide. Those with entries conflict.
     hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 
@@ -250,7 +250,7 @@ class NodeVolumeRequest(Query, frozen=True, kw_only=True):
     is_restricted: bool = False
     #: as in `SeedRequest`.
     digests: Digests = {}
-    wins: bool = False
+    wins: bool | None = None
     #: instead: the folders that new mounts would hide. Those with entries conflict.
     hidden: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
 

@@ -96,7 +96,11 @@ def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> N
     for name, digests in _seeds(job).items():
         if name in needs.existing and digests and digests != deployed.get(name):
             found = session.call(
-                VOLUME_CHECK_SEED, id=name, digests=digests, wins=winner == "folder", namespace=job.namespace
+                VOLUME_CHECK_SEED,
+                id=name,
+                digests=digests,
+                wins=winner == "folder" if winner else None,
+                namespace=job.namespace,
             )
             files += [
                 os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts

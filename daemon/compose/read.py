@@ -107,7 +107,9 @@ def _update(
                 former.needs.successor = result.job, result.source, result.needs
             return former
     if result.job is not None and (late := next(must_stop_first(result.job, edition), "")):
-        message = f'this update moves the files that "{late}" has written into a volume, which others use first'
+        message = (
+            f'this update moves the files that "{late}" has written into a volume, which others use first'
+        )
         advice = f"this once, run `encamp job stop {shlex.quote(project.name)}` first; the files are kept"
         return ComposeResult(None, (error(message, None, suggestion=advice),), JobSource())
     if result.job is None or options.discards:

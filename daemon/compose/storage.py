@@ -166,6 +166,9 @@ class Storage:
             self.volumes[place.volume] = place.volume
             self.needs.volumes[place.volume] = True
         if place.volume and inner.split("/")[0] != "..":
+            is_missing = os.path.isdir(place.directory) and not os.path.exists(path)
+            if is_missing and not mount.get("bind", {}).get("create_host_path", True):
+                forms.refuse(entry, f"{path} is missing, and create_host_path is false")
             values = {
                 "volume": place.volume,
                 "destination": mount["target"],

@@ -74,7 +74,7 @@ class Transitions:
             or not all(task.was_asked_to_restart for task in restarted)
         ):
             return False
-        usual_ns = self._start_time_ns(alloc)
+        usual_ns = self._usual_start_ns(alloc)
         if not is_group_down or usual_ns is None or was_paused(alloc):
             return True
         if any(_last_run_ns(task) < usual_ns + 2 * _STALL_NS for task in restarted):
@@ -95,7 +95,7 @@ class Transitions:
         # `alloc stop` is an order, and no deployment or drain watches over its replacement
         if not (chain[-1].desired_transition.is_order and is_group_down):
             return True
-        usual_ns = self._start_time_ns(chain[-1])
+        usual_ns = self._usual_start_ns(chain[-1])
         if usual_ns is None and any(task.started_at_ns for task in self._main_tasks(alloc)):
             return True
         first = unproven[-1] if unproven else alloc
@@ -122,6 +122,18 @@ class Transitions:
             return True
         # an update in place erases the verdict of one that has long served
         return ended.modify_time_ns - ended.create_time_ns > rules.healthy_deadline_ns
+
+    def _usual_start_ns(self, alloc: Allocation) -> int | None:
+        """The quickest of its own and its recent predecessors in this version: one hang must not excuse the next."""
+        usual_ns = self._start_time_ns(alloc)
+        for _ in range(_CHAIN_MAX):
+            previous = self._state.alloc(alloc.previous_allocation)
+            if usual_ns is None or previous is None or previous.job_version != alloc.job_version:
+                break
+            if (earlier_ns := self._start_time_ns(previous)) is not None:
+                usual_ns = min(usual_ns, earlier_ns)
+            alloc = previous
+        return usual_ns
 
     def _start_time_ns(self, alloc: Allocation) -> int | None:
         """How long it took to become available at first. An update in place overwrites that knowledge."""

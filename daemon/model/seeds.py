@@ -102,6 +102,32 @@ def hidden_data(current: Job, wanted: Job) -> str:
     return ""
 
 
+def switched_volume(current: Job, wanted: Job) -> str:
+    """Why a Compose project must not be reverted to `wanted`: a service would get other data than its volume. Or ""."""
+    if COMPOSE_META not in current.meta:
+        return ""
+    earlier = _sources(wanted)
+    for (task, target), source in _sources(current).items():
+        if source is not None and earlier.get((task, target), source) != source:
+            return f'"{task}" would get other data at {target}; run the Compose file of that version instead'
+    return ""
+
+
+def _sources(job: Job) -> dict[tuple[str, str], tuple[str, str] | None]:
+    """By task and target: a writable volume with its subpath, or None for a host path."""
+    found: dict[tuple[str, str], tuple[str, str] | None] = {}
+    for group in job.task_groups:
+        for task in group.tasks:
+            found.update(
+                dict.fromkeys(
+                    (task.name, f"{text}:".split(":")[1]) for text in task.config.get("volumes", ())
+                )
+            )
+            for mount in (mount for mount in task.volume_mounts if not mount.read_only):
+                found[task.name, mount.destination] = group.volumes[mount.volume].source, mount.subpath
+    return found
+
+
 def mount_blocks(task: Task) -> list[Mapping[str, object]]:
     blocks = task.config.get("mount", ())
     return [blocks] if isinstance(blocks, Mapping) else list(blocks)

@@ -416,6 +416,9 @@ class NodeAgent:
     async def _run_heartbeat(self) -> None:
         """Register and send heartbeats. If another agent turns out to have this node's identity, end all tasks here:
         the work belongs to that agent."""
+        if not self.config.client.bind_wildcard_default_host_network:
+            # allocations with ports would fail without it
+            await self._probes.await_address(self.config)
         try:
             await self._heartbeat.run()
         except DuplicateAgent as error:

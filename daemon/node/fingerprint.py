@@ -37,6 +37,7 @@ from plugins.hosts.probe import HostedFingerprinter
 log = logging.getLogger("encamp.node")
 
 _PROBE_S = 10.0
+_ADDRESS_S, _ADDRESS_TRIES = 0.5, 120
 #: seconds after which a probe that has failed is repeated at the latest.
 _FAILED_PERIOD_S = 10.0
 #: whether they come from a part of encamp, not from a plugin of a third party; the attributes.
@@ -71,6 +72,15 @@ class Fingerprints:
                 if probe.period_s > 0 or name in self.problems:
                     scope.keep("probes", partial(self._again, name, probe.period_s), name)
             await scope.drain()
+
+    async def await_address(self, config: NodeConfig) -> None:
+        """After a boot, the interface may come up later than the agent. Gives up after a minute."""
+        for _ in range(_ADDRESS_TRIES):
+            if "network" not in self._probes or self.resources(config).networks:
+                return
+            await asyncio.sleep(_ADDRESS_S)
+            if await self._probe("network"):
+                self._on_change()
 
     async def _again(self, name: str, period_s: float) -> None:
         while period_s > 0 or name in self.problems:

@@ -13,13 +13,14 @@ from plugins.syscalls import CLONE_NEWNET, setns
 
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
-_TIMEOUT_S = 3.0
+_TIMEOUT_S, _SECOND_CHANCE_S = 3.0, 0.3
 #: as in the C library.
 _SERVERS_MAX = 3
 #: for how long a server that has not answered is asked last.
 _PENALTY_S = 30.0
 #: SERVFAIL, NOTIMP and REFUSED: the next server may know (RFC 1034, 5.3.3).
 _TRY_NEXT = (2, 4, 5)
+_NXDOMAIN = 3
 _HEADER_SIZE = 12
 
 
@@ -47,19 +48,29 @@ class Upstream:
         servers = [each for each in listed[:_SERVERS_MAX] or ("127.0.0.1",) if each not in self.own]
         now_s = asyncio.get_running_loop().time()
         self._penalized_until_s = {each: at for each, at in self._penalized_until_s.items() if at > now_s}
-        failure = None
+        failure = denial = None
+        # the first server may know private names that the others deny, and may only have missed one packet
+        skipped = self._penalized_until_s.keys() & servers[:1]
         for server in sorted(servers, key=self._penalized_until_s.__contains__):
+            if denial and server not in skipped:
+                continue
             try:
-                async with asyncio.timeout(_TIMEOUT_S):
+                async with asyncio.timeout(_SECOND_CHANCE_S if denial else _TIMEOUT_S):
                     answer = await (_over_tcp if is_stream else _over_udp)(server, query, network)
             except (OSError, EOFError):
-                self._penalized_until_s[server] = now_s + _PENALTY_S
+                self._penalized_until_s.setdefault(server, now_s + _PENALTY_S)
                 continue
-            if len(answer) >= _HEADER_SIZE:
-                if answer[3] & 0xF not in _TRY_NEXT:
-                    return answer
+            if len(answer) < _HEADER_SIZE:
+                continue
+            self._penalized_until_s.pop(server, None)
+            code = answer[3] & 0xF
+            if code in _TRY_NEXT:
                 failure = answer
-        return failure
+            elif code == _NXDOMAIN and skipped - {server}:
+                denial = answer
+            else:
+                return answer
+        return denial or failure
 
 
 async def _over_udp(server: str, query: bytes, network: str) -> bytes:

@@ -10,6 +10,7 @@ from daemon.api.diagnosis import HostNote
 from daemon.config.settings import AgentConfig
 from daemon.model.addresses import is_loopback, is_public
 from daemon.node.host.firewalls import Firewalld, Traffic, Ufw
+from daemon.node.network.firewall import IPTABLES_INPUT
 from daemon.template.sources import Interface
 from plugins.cgroups.detect import ENABLE_MEMORY
 
@@ -22,7 +23,7 @@ class Host:
     #: the one with the advertised address; None if the machine has lost that.
     own: Interface | None
     firewall: Ufw | Firewalld | None = None
-    #: the nftables chain that keeps allocations from the agent's name server, or "".
+    #: the chain that keeps allocations from the agent's name server, or "".
     dns_blocker: str = ""
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
@@ -35,11 +36,20 @@ def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
             yield from _firewall(host, host.own, host.firewall, config)
     if not config.client.enabled:
         return
-    if host.dns_blocker:
+    if host.dns_blocker == IPTABLES_INPUT:
+        bridge = config.client.bridge_network_name
+        is_ufw = isinstance(host.firewall, Ufw)
+        first = f"ufw delete allow in on {bridge}", f"ufw prepend allow in on {bridge}"
+        yield HostNote(
+            text="a firewall rule that denies the bridge's addresses keeps bridged tasks from resolving services",
+            advice="Put a rule before it, and restart the agent:",
+            commands=first if is_ufw else (f"iptables -I INPUT -i {bridge} -j ACCEPT",),
+        )
+    elif host.dns_blocker:
         rule = f"iifname {config.client.bridge_network_name} ct status dnat accept"
         yield HostNote(
             text=f"the nftables chain `{host.dns_blocker}` keeps bridged tasks from resolving services",
-            advice="Add this rule, also to the file of your rules, and restart those tasks:",
+            advice="Add this rule, also to the file of your rules, and restart the agent:",
             commands=(f"nft insert rule {host.dns_blocker} {rule}",),
         )
     if host.lacks_memory_cgroup:

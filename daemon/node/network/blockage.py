@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from daemon.node.network import programs
+from daemon.node.network.firewall import IPTABLES_INPUT, denies_bridge
 from daemon.node.network.plan import Bridge
 
 _MAY_ACCEPT = re.compile(r"\b(accept|jump|goto|vmap|queue)\b")
@@ -35,7 +36,9 @@ def why_blocked() -> str:
 
 
 def dns_blocker(bridge: Bridge) -> str:
-    """The operator's own nftables chain that seems to drop the DNS queries of allocations, or ""."""
+    """The operator's own chain that seems to drop the DNS queries of allocations, or ""."""
+    if denies_bridge(bridge, programs.filter_rules()):
+        return IPTABLES_INPUT
     exceptions = (f'"{bridge.name}"', bridge.subnet, "status dnat", "172.16.0.0/12")
     with suppress(programs.NetworkProblem):
         for item in json.loads(programs.run("nft", "--json", "list", "chains"))["nftables"]:

@@ -13,12 +13,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_network
 
 from daemon.node.network.plan import Bridge
 
+IPTABLES_INPUT = "INPUT"
 _COMMENT = re.compile(r' -m comment --comment ("(?:[^"\\]|\\.)*"|\S+)')
 #: a rule for all packets, or for all new connections, and its target.
 _FOR_ALL = re.compile(r"-A \S+(?: -m (?:conntrack --ctstate|state --state) \S*NEW\S*)? -[jg] (\S+)")
+_BY_ORIGIN = re.compile(r"-A \S+(?: -s ([\d.]+/\d+))?(?: -i (\S+))? -j (ACCEPT|DROP|REJECT)\b.*")
 #: chains that jump to each other.
 _DEPTH_MAX = 16
 
@@ -48,6 +51,18 @@ def no_forwarding(bridge: Bridge, listed: str) -> str:
     return _script(
         [f"-D {chain} {rule}" for chain, rule in _accepted(bridge) if f"-A {chain} {rule}" in listed]
     )
+
+
+def denies_bridge(bridge: Bridge, listed: str) -> bool:
+    """Whether a rule of the operator drops all that allocations send to the node, before any accepts it."""
+    chains = _chains(listed)
+    for rule in (*chains["ufw-user-input"], *chains["INPUT"]):
+        found = _BY_ORIGIN.fullmatch(_COMMENT.sub("", rule))
+        if found is None or not (found[1] or found[2]) or found[2] not in (None, bridge.name):
+            continue
+        if ip_network(found[1] or bridge.subnet, strict=False).overlaps(bridge.network):
+            return found[3] != "ACCEPT"
+    return False
 
 
 def _chains(listed: str) -> dict[str, list[str]]:

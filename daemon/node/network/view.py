@@ -93,6 +93,8 @@ def _resolver_text(network: AllocNetwork, wanted: Network, texts: Interpolator) 
     if wanted.aliases or wanted.segments:
         # as in Docker: a search domain must not get the chance to answer for `db`
         usual = msgspec.structs.replace(usual, options=(*usual.options, "ndots:0"))
+        if own.options and not any(option.startswith("ndots:") for option in own.options):
+            own = msgspec.structs.replace(own, options=(*own.options, "ndots:0"))
     return resolver_file(own, network.dns, usual)
 
 

@@ -47,7 +47,8 @@ class VolumeEndpoints:
                 return seeded.filled(path, request.hidden)
             with seeded.opened(path) as volume:
                 conflicts = volume.conflicts(request.digests)
-                volume.prefer({each: request.digests[each] for each in conflicts} if request.wins else {})
+                if request.wins is not None:
+                    volume.prefer({each: request.digests[each] for each in conflicts} if request.wins else {})
                 return conflicts
 
         path = await self._manager().path(request.storage_id)

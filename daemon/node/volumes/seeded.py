@@ -64,7 +64,14 @@ class SeededVolume:
     def _outcome(self, path: str, digest: str) -> Outcome:
         base = self.manifest.base.get(path, ABSENT)
         # a database may have grown too large to read it without need
-        return Outcome.KEEP if digest == base else merge(base, digest, _digest(self._root, path))
+        if digest == base:
+            return Outcome.KEEP
+        current = _digest(self._root, path)
+        # SQLite may have all its changes in a file beside the database
+        journals = {path + suffix for suffix in ("-wal", "-journal")} - self.manifest.base.keys()
+        if current == base and any(_digest(self._root, journal) != ABSENT for journal in journals):
+            current = _NO_FILE
+        return merge(base, digest, current)
 
     def merge_seed(self, key: str, source: Folder, name: str) -> list[str]:
         """Merge the entry `name` of `source`, once for each `key`. Returns the conflicts, in which the service wins."""
@@ -85,9 +92,16 @@ class SeededVolume:
             if outcome is Outcome.CONFLICT and self.manifest.preferred.get(path) != seed[path]:
                 conflicts.append(path)
             elif outcome is not Outcome.KEEP:
-                self._set_aside(path, key, stays=path in seed)
+                origin = name + path.removeprefix(DATA)
+                if path in seed and _digest(self._root, path) not in (ABSENT, _NO_FILE):
+                    self._set_aside(path, key, stays=True)
+                    # so that a write which a crash has cut off is repeated
+                    self.prefer(self.manifest.preferred | {path: seed[path]})
+                    self._overwrite(source, origin, path)
+                    continue
+                self._set_aside(path, key, stays=False)
                 if path in seed:
-                    self._put(source, name + path.removeprefix(DATA), path, entries)
+                    self._put(source, origin, path, entries)
         self.manifest.base = seed
         self.manifest.preferred = {
             path: digest for path, digest in self.manifest.preferred.items() if digest != seed.get(path)
@@ -129,25 +143,28 @@ class SeededVolume:
             elif outcome is Outcome.REPLACE and current == ABSENT:
                 self._put(copy, own, path, entries)
             elif outcome is Outcome.REPLACE:
-                # in place, because the other task has mounted this very file
-                with (
-                    open(_open(copy, own), "rb") as new,
-                    open(_open(self._root, path, os.O_WRONLY), "wb") as old,
-                ):
-                    shutil.copyfileobj(new, old)
-                    old.truncate()
+                self._overwrite(copy, own, path)
         return conflicts
 
+    def _overwrite(self, source: Folder, origin: str, path: str) -> None:
+        """In place, because another container may have mounted this very file."""
+        with (
+            open(_open(source, origin), "rb") as new,
+            open(_open(self._root, path, os.O_WRONLY), "wb") as old,
+        ):
+            shutil.copyfileobj(new, old)
+            old.truncate()
+
     def _set_aside(self, path: str, key: str, *, stays: bool) -> None:
-        """`stays`: the path is about to be replaced, and a crash must not leave it empty."""
+        """Move it to `previous/KEY`, or copy it if it `stays`."""
         *folders, name = path.split("/")
-        with suppress(FileNotFoundError, FileExistsError), self._root.reach(folders) as parent:
-            is_file = stat.S_ISREG(parent.look(name).st_mode)
+        with suppress(FileNotFoundError), self._root.reach(folders) as parent:
+            parent.look(name)
             with self._root.reach((PREVIOUS, key, *folders), make=0o700) as kept:
-                if stays and is_file:
-                    os.link(name, name, src_dir_fd=parent.fd, dst_dir_fd=kept.fd, follow_symlinks=False)
-                else:
+                if not stays:
                     os.rename(name, name, src_dir_fd=parent.fd, dst_dir_fd=kept.fd)
+                elif name not in kept.names():
+                    self._copy(parent, name, kept, name)
 
     def _put(self, source: Folder, origin: str, path: str, entries: Mapping[str, os.stat_result]) -> None:
         *folders, name = path.split("/")
@@ -163,7 +180,7 @@ class SeededVolume:
             self._copy(there, last, here, name)
 
     def _copy(self, source: Folder, name: str, target: Folder, new_name: str) -> None:
-        """The copy appears whole, or not at all. A file that it replaces passes on its owner."""
+        """The copy appears whole, or not at all."""
         root = self._root
         if _INCOMPLETE in root.names():
             root.remove(_INCOMPLETE)
@@ -178,9 +195,6 @@ class SeededVolume:
             raise OSError(
                 f"cannot copy {name}: {(error.stderr or b'').decode(errors='replace')[-300:]}"
             ) from None
-        with suppress(FileNotFoundError):
-            old = target.look(new_name)
-            os.chown(_INCOMPLETE, old.st_uid, old.st_gid, dir_fd=root.fd, follow_symlinks=False)
         mounts.sync(root)
         os.rename(_INCOMPLETE, new_name, src_dir_fd=root.fd, dst_dir_fd=target.fd)
 

@@ -9,7 +9,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
-from daemon.model.seeds import hidden_data
+from daemon.model.seeds import hidden_data, switched_volume
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.authorize import require_volumes
 from daemon.server.endpoints.base import Endpoints
@@ -51,7 +51,7 @@ class VersionEndpoints(Endpoints):
             raise NotFound(
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
-        if why := hidden_data(job, version):
+        if why := hidden_data(job, version) or switched_volume(job, version):
             raise InvalidInput(f"job {job.id!r} was not reverted: {why}")
         require_volumes(version, call)
         require_places(state, version, call.rights, f"set to version {version.version}")

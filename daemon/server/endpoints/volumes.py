@@ -16,7 +16,16 @@ from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.node import VOLUME_PROBLEM, Node
-from daemon.model.volume import DELETING, MOUNTED_AT_MAX, READY, UNAVAILABLE, Adoption, DynamicVolume, settled
+from daemon.model.volume import (
+    DELETING,
+    FOLDER_SUFFIX,
+    MOUNTED_AT_MAX,
+    READY,
+    UNAVAILABLE,
+    Adoption,
+    DynamicVolume,
+    settled,
+)
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -83,6 +92,13 @@ class VolumeEndpoints:
                 return Empty(index=state.index)  # a copy of this request was here first
             if any(each.directory == wanted.id for each in state.volumes.all()):
                 raise InvalidInput(f"the id {wanted.id} belongs to the directory of another volume")
+            if wanted.name.endswith(FOLDER_SUFFIX) and wanted.host_path:
+                place = wanted.node_id, wanted.host_path
+                if any((each.node_id, each.host_path) == place for each in state.volumes.all()):
+                    raise InvalidInput(
+                        f"{wanted.host_path} belongs to another volume or project, perhaps in another namespace; "
+                        "`x-encamp: {in_place: false}` gives this project a copy"
+                    )
             return await self._write(placed(state, limited_volume(state, space, wanted)))
 
     @handles(api.VOLUME_DELETE)

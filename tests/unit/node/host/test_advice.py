@@ -7,6 +7,8 @@ import pytest
 from daemon.config.settings import AgentConfig, ClientSettings, IngressNodeSettings
 from daemon.node.host.advice import Host, notes
 from daemon.node.host.firewalls import Firewalld, Ufw
+from daemon.node.network.firewall import denies_bridge
+from daemon.node.network.plan import Bridge
 from daemon.template.sources import Interface
 from tests.support.banks import bank
 
@@ -82,3 +84,15 @@ def test_no_output_of_a_firewall_gives_other_advice_than_an_empty_one(seed):
     rules = damaged("-A ufw-user-input -s 10.0.0.0/8 -i lan -p tcp --dports 80,1:9 -j ACCEPT\n" * 9)
     assert commands(Ufw.read(UFW + rules)) <= {CLUSTER, BRIDGE, *WEB}
     assert len(commands(Firewalld.read(damaged(ZONES), "public", ["wan", "lan", "encamp"]))) <= 6
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_denied"),
+    [
+        (["-s 172.16.0.0/12 -j DROP", "-i encamp -j ACCEPT"], True),
+        (["-i encamp -j ACCEPT", "-s 172.16.0.0/12 -j DROP"], False),
+        (["-s 172.16.0.0/12 -i wan -j DROP", "-s 10.0.0.0/8 -j DROP"], False),
+    ],
+)
+def test_an_earlier_denial_of_the_bridge_counts(rules, is_denied):
+    assert denies_bridge(Bridge(), "".join(f"-A ufw-user-input {rule}\n" for rule in rules)) == is_denied

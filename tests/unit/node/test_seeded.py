@@ -1,0 +1,65 @@
+"""How the files of a job are merged into a volume that a service writes to."""
+
+import hashlib
+from itertools import product
+
+import pytest
+
+from daemon.node.volumes import seeded
+from plugins.folder import Folder
+
+
+class Volume:
+    def __init__(self, folder):
+        self.folder, self.data = folder, folder / "volume/data"
+        self.data.parent.mkdir()
+
+    def merge(self, key, **files):
+        (self.folder / key).mkdir(exist_ok=True)
+        for name, text in files.items():
+            if text is not None:
+                (self.folder / key / name).write_text(text)
+        with seeded.opened(str(self.data.parent)) as volume, Folder.at(self.folder) as source:
+            return volume.merge_seed(key, source, key)
+
+
+@pytest.fixture
+def volume(tmp_path):
+    made = Volume(tmp_path)
+    made.merge("first", db="base")
+    return made
+
+
+@pytest.mark.parametrize(("written", "edited"), list(product(["base", "written"], ["base", "edited", None])))
+def test_an_edit_arrives_unless_the_service_has_written_the_file(volume, written, edited):
+    file = volume.data / "db"
+    file.write_text(written)
+    conflicts = volume.merge("second", db=edited)
+    # the restart of the older version
+    volume.merge("first", db="base")
+    assert (file.read_text() if file.exists() else None) == (edited if written == "base" else written)
+    assert bool(conflicts) == ((written, edited) == ("written", "edited"))
+    assert written in {each.read_text() for each in volume.data.parent.rglob("db")}
+
+
+def test_a_replica_that_still_runs_goes_on_writing_to_the_same_file(volume):
+    with (volume.data / "db").open("a") as mounted:
+        volume.merge("second", db="edited")
+        mounted.write(", late")
+    assert (volume.data / "db").read_text() == "edited, late"
+
+
+def test_a_database_with_a_journal_counts_as_written(volume):
+    (volume.data / "db-wal").write_text("rows")
+    volume.merge("second")
+    assert (volume.data / "db").exists()
+
+
+def test_no_link_of_a_service_is_followed(volume, tmp_path):
+    (outside := tmp_path / "outside").write_text("base")
+    (volume.data / "db").unlink()
+    (volume.data / "db").symlink_to(outside)
+    with seeded.opened(str(volume.data.parent)) as opened:
+        opened.prefer({"data/db": hashlib.sha256(b"edited").hexdigest()})
+    volume.merge("second", db="edited")
+    assert (outside.read_text(), (volume.data / "db").read_text()) == ("base", "edited")
