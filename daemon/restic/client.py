@@ -145,7 +145,7 @@ class Restic:
         try:
             await self._run(_Run(stall_s=stall_s), "unlock")
         except ResticError as error:
-            if not _MISSING.search(error.message):
+            if not is_missing(error):
                 raise
             # restic 0.14 would write a new configuration, which cannot read them
             if folder.startswith("/") and await asyncio.to_thread(_has_snapshots, folder):
@@ -395,3 +395,8 @@ def _transferred(pid: int) -> int:
         counters = psutil.Process(pid).io_counters()
         return int(counters.read_chars + counters.write_chars)
     return 0
+
+
+def is_missing(error: ResticError) -> bool:
+    """Whether restic has found no repository."""
+    return _MISSING.search(error.message) is not None

@@ -167,6 +167,18 @@ async def test_a_replacement_that_hangs_in_its_prestart_task(user):
     await on_call.is_told(JOB, "prestart task 'prestart' has not ended", severity="critical")
 
 
+@thorough
+@story(dataclasses.replace(SINGLE, has_prestart=True))
+async def test_a_start_that_has_hung_does_not_excuse_the_next_one(user):
+    on_call = await OnCall.begin(user)
+    for _ in range(2):
+        user.world.hanging_prestarts.append("shop")
+        await stop_allocation(user)
+        await on_call.is_told(JOB, "prestart task 'prestart' has not ended", severity="critical")
+        user.world.hanging_prestarts.clear()
+        await on_call.hears_of_recovery()
+
+
 async def reboot(user):
     """After a mere crash, the task would restart with the files that it has."""
     node = user.node_of(user.app, 0)

@@ -24,7 +24,7 @@ from daemon.node.volumes.actions import run_action
 from daemon.node.volumes.mirror import TICK_NS
 from daemon.node.volumes.pause import Volumes
 from daemon.node.volumes.site import Site
-from daemon.restic.client import Progress, Restic, ResticError
+from daemon.restic.client import Progress, Restic, ResticError, is_missing
 
 log = logging.getLogger("encamp.volumes")
 
@@ -121,7 +121,15 @@ class Backups:
         return await self._volumes.path(member.record.storage_id)
 
     async def _list(self, member: _Member) -> None:
-        snapshots = await member.restic.snapshots()
+        try:
+            snapshots = await member.restic.snapshots()
+        except ResticError as error:
+            if not (member.record.copy_of and is_missing(error)):
+                raise
+            raise ResticError(
+                f'volume "{member.record.copy_of}" has no repository: it was never backed up, or the storage is not '
+                f"mounted. Any other volumes can be restored one by one ({error.message})"
+            ) from None
         if self._operation.performer:
             snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)
         self.listings[member.record.storage_id] = tuple(snapshots)

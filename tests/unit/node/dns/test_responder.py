@@ -118,7 +118,7 @@ def test_queries_of_other_kinds_are_told_so_and_answers_are_never_answered():
 async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_last(tmp_path, monkeypatch):
     asked, codes = [], {"10.0.0.2": dns.rcode.SERVFAIL, "10.0.0.3": dns.rcode.NXDOMAIN}
 
-    async def over_udp(server, query):
+    async def over_udp(server, query, network):
         asked.append(server[-1])
         if server not in codes:
             raise TimeoutError
@@ -137,9 +137,13 @@ async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_la
         asked.clear()
         return told(dns.message.from_wire(await forwarder.forward(query, is_stream=False))), "".join(asked)
 
-    assert [await find(), await find()] == [("NXDOMAIN", "123"), ("NXDOMAIN", "23")]
+    assert [await find(), await find()] == [("NXDOMAIN", "123"), ("NXDOMAIN", "231")]
+    codes["10.0.0.3"] = dns.rcode.NOERROR
+    assert (await find())[1] == "23"
     codes["10.0.0.3"] = dns.rcode.REFUSED
     assert await find() == ("REFUSED", "231")
+    codes.update({"10.0.0.1": dns.rcode.NOERROR, "10.0.0.3": dns.rcode.NXDOMAIN})
+    assert (await find())[0] != "NXDOMAIN", "only the first server knows this name"
 
 
 async def test_many_queries_are_one_call_and_few_names_are_kept(monkeypatch):
