@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_CHECK_SEED
@@ -19,7 +20,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.compose.storage import Needs
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, PermissionDenied
+from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.job import Job
 from daemon.model.seeds import DATA, sent_digests
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
@@ -29,10 +30,13 @@ _NODES_MAX = 50
 _PIECE_BYTES = 1 << 20
 
 
-def node_with(session: Session, folder: str, settings: Mapping[str, Any]) -> str:
+def node_with(session: Session, namespace: str, folder: str, settings: Mapping[str, Any]) -> str:
     """The id of the node that has this very folder below one of its `allowed_paths`, or ""."""
     roots = (Path(folder), *Path(folder).parents)
     identities = {identity_of(root, anchor) for root in roots for anchor in (root, *root.parents)} - {""}
+    with suppress(NotFound, PermissionDenied):
+        if session.call(NAMESPACE_GET, name=namespace or "default").namespace.restricted:
+            return ""
     with suppress(PermissionDenied):
         stubs = [
             stub
@@ -105,6 +109,10 @@ def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> N
             files += [
                 os.path.relpath(needs.sources[name] + path.removeprefix(DATA)) for path in found.conflicts
             ]
+    if winner and not files:
+        session.console.warn(
+            "-prefer has no effect: it applies only to files that were edited since the last run"
+        )
     if files and not winner:
         raise Conflict(
             clean(

@@ -61,7 +61,7 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
             if not each.plugin_id
         },
         mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
-        find_node=partial(node_with, session),
+        find_node=partial(node_with, session, namespace),
     )
 
 

@@ -65,7 +65,8 @@ def missing_settings(configs: Iterable[DockerConfig], settings: DockerSettings) 
                 allowed = getattr(settings.allowed_modes, mode)
                 extend(f"allowed_modes.{mode}", allowed, {getattr(config, f"{mode}_mode")} - {"", *allowed})
     if "volumes.enabled" in missing:
-        missing.pop("volumes.allowed_paths", None)
+        # the present ones still decide which projects are mounted in place
+        missing["volumes.allowed_paths"] = list(settings.volumes.allowed_paths)
     return missing
 
 

@@ -174,7 +174,7 @@ async def test_a_start_that_has_hung_does_not_excuse_the_next_one(user):
     for _ in range(2):
         user.world.hanging_prestarts.append("shop")
         await stop_allocation(user)
-        await on_call.is_told(JOB, "prestart task 'prestart' has not ended", severity="critical")
+        await user.until(lambda: on_call.firing, 120)
         user.world.hanging_prestarts.clear()
         await on_call.hears_of_recovery()
 

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
@@ -62,13 +63,14 @@ class Backups:
         self._progress = progress
         self._members: dict[str, _Member] = {}
         self._may_pause = False
-        self._kills: list[str] = []
+        #: about the snapshot itself, so every later step reports them too.
+        self._lasting_warnings: list[str] = []
         self.listings: dict[str, tuple[Snapshot, ...]] = {}
         self.warnings: list[str] = []
 
     async def perform(self, step: Step, orders: Sequence[RepositoryOrder]) -> None:
         """Raises: EncampError, DriverError, OSError, ValueError."""
-        self.listings, self.warnings = {}, list(self._kills)
+        self.listings, self.warnings = {}, list(self._lasting_warnings)
         for order in orders:
             restic = Restic(order.access, self._site.config.state_path / "restic")
             record = self._volumes.record(order.storage_id)
@@ -136,8 +138,21 @@ class Backups:
 
     # ---- backups ----
 
+    def _warn_of_snapshot(self, warnings: list[str]) -> None:
+        self._lasting_warnings += warnings
+        self.warnings += warnings
+
+    def _written_subpaths(self, record: DynamicVolume) -> set[str]:
+        found = set()
+        for group in (user.placed.group for user in self._site.users(record)):
+            mounts = (mount for task in group.tasks for mount in task.volume_mounts if not mount.read_only)
+            found |= {mount.subpath for mount in mounts if group.volumes[mount.volume].source == record.name}
+        return found - {""}
+
     async def _prepare(self, member: _Member) -> None:
-        await self._path(member)
+        path = await self._path(member)
+        if subpaths := self._written_subpaths(member.record):
+            self._warn_of_snapshot(await asyncio.to_thread(_links_out_of, path, subpaths))
         if await member.restic.prepare():
             self.listings[member.record.storage_id] = ()
         elif Step.PAUSED_BACKUP in self._operation.steps:
@@ -187,8 +202,7 @@ class Backups:
         try:
             try:
                 await pause.begin()
-                self._kills = pause.kills
-                self.warnings += self._kills
+                self._warn_of_snapshot(pause.kills)
                 await self._each(partial(self._back_up, Step.PAUSED_BACKUP))
             finally:
                 pause.end()
@@ -264,3 +278,14 @@ class Backups:
         if not (snapshots := self.listings[member.record.storage_id]):
             raise Conflict("the repository has no snapshots")
         return snapshots[-1].id
+
+
+def _links_out_of(volume: str, subpaths: set[str]) -> list[str]:
+    """Warnings. Blocking."""
+    root = os.path.realpath(volume)
+    targets = {subpath: Path(os.path.realpath(f"{root}/{subpath}")) for subpath in sorted(subpaths)}
+    return [
+        f"the snapshot lacks the data of {subpath}, which is a link to {target}; register that as a volume"
+        for subpath, target in targets.items()
+        if not target.is_relative_to(root)
+    ]

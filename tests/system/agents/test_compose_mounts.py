@@ -212,6 +212,21 @@ def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, t
 
 
 @pytest.mark.long
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+def test_a_backup_says_that_it_lacks_the_data_behind_a_link(agent, private_engine, tmp_path):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
+    project.settings = {"backup": {"target": "nas"}}
+    project.run()
+    assert (
+        "never backed up" in agent.run("volume", "restore", "-job", "shop", check=False, limit_s=300).stderr
+    )
+    (project.folder / "empty").symlink_to((project.folder / "empty").rename(tmp_path / "stacks/disk"))
+    assert "lacks the data of empty" in agent.run("volume", "backup", "-job", "shop", limit_s=300).stderr
+
+
+@pytest.mark.long
 def test_no_other_source_takes_the_place_of_data_unasked(agent, private_engine, tmp_path):
     project = Project(agent, private_engine, tmp_path / "shop", ["named:/named"])
     with closing(api(private_engine.endpoint)) as client:

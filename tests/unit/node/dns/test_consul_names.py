@@ -97,7 +97,7 @@ async def find(port, name, kind="A"):
 
 
 async def test_the_names_of_consul(data_dir, monkeypatch):
-    async def forward(_, query, *, is_stream):
+    async def forward(_, query, *_chosen, is_stream):
         answer = dns.message.make_response(dns.message.from_wire(query))
         answer.answer.append(dns.rrset.from_text("db.example.", 5, "IN", "A", "192.0.2.7"))
         return answer.to_wire()

@@ -19,9 +19,9 @@ async def test_an_alias_leads_to_the_old_allocation_until_it_is_stopped(segments
             job=job,
             group=job.task_groups[0],
             alloc=Fake(id=name, overlaps=overlaps),
-            network=Fake(address=name),
+            network=Fake(address=name, name_server="", namespace=""),
         )
         return Fake(placed=placed, is_leaving=is_leaving, done=Fake(is_set=bool))
 
     aliases = Aliases(lambda: [runner("old", "", has_taken_over), runner("new", "old", False)], None)
-    assert await aliases.find("new", "web", {}) == ["new" if has_taken_over else "old"]
+    assert await aliases.find(aliases.of_jobs("new"), "web", {}) == ["new" if has_taken_over else "old"]
