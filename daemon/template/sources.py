@@ -7,8 +7,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
-from daemon.model.addresses import CONTAINER_BRIDGES, parse_ip
-
 #: "rsa" has 4096 bits.
 KEY_KINDS = ("rsa", "rsa2048", "dsa", "ecdsa", "ed25519")
 
@@ -58,14 +56,6 @@ class Interface:
     def device(self) -> str:
         """Without the label of an alias such as `eth0:1`."""
         return self.name.partition(":")[0]
-
-    @property
-    def is_shared(self) -> bool:
-        """Whether other machines can probably reach this address."""
-        address = parse_ip(self.address)
-        if address is None or address.is_loopback or address.is_link_local:
-            return False
-        return not self.name.startswith(CONTAINER_BRIDGES)
 
 
 class Sources(Protocol):

@@ -8,7 +8,7 @@ from ipaddress import ip_interface
 
 from daemon.api.diagnosis import HostNote
 from daemon.config.settings import AgentConfig
-from daemon.model.addresses import is_loopback, is_public
+from daemon.model.addresses import CONTAINER_BRIDGES, is_loopback, is_public, parse_ip
 from daemon.node.host.firewalls import Firewalld, Traffic, Ufw
 from daemon.node.network.firewall import IPTABLES_INPUT
 from daemon.template.sources import Interface
@@ -65,8 +65,16 @@ def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
         )
 
 
+def _is_shared(interface: Interface) -> bool:
+    """Whether other machines can probably reach its address."""
+    address = parse_ip(interface.address)
+    if address is None or address.is_loopback or address.is_link_local:
+        return False
+    return not interface.name.startswith(CONTAINER_BRIDGES)
+
+
 def _address(host: Host, own: Interface) -> Iterator[HostNote]:
-    private = [each.address for each in host.interfaces if each.is_shared and not is_public(each.address)]
+    private = [each.address for each in host.interfaces if _is_shared(each) and not is_public(each.address)]
     if is_public(own.address) and private:
         yield HostNote(
             text=f"the public address {own.address} is advertised, although there is a private one, {private[0]}",

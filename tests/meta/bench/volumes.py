@@ -113,15 +113,15 @@ def tar_seconds(source, destination, folder, into):
 def run(scale):
     if os.geteuid() != 0:
         print("volumes: skipped, because network namespaces need root")
-        return []
+        return
     file_mb = max(8, int(1024 * scale))
     with two_nodes(400) as hosts:
-        figures = large_files(hosts, file_mb)
+        yield from large_files(hosts, file_mb)
     for count in (100_000, 1_000_000):
         with two_nodes(400) as hosts:
-            figures += small_files(hosts, int(count * scale))
+            yield from small_files(hosts, int(count * scale))
     with two_nodes(100) as hosts:
-        return figures + first_backup(hosts, file_mb)
+        yield from first_backup(hosts, file_mb)
 
 
 @contextmanager
@@ -228,7 +228,8 @@ def first_backup(hosts, file_mb):
         (cluster.directory / "task.py").write_text(LOGGING_TASK)
         cluster.run("job", "run", str(cluster.directory / "job.hcl")).check_returncode()
         began_s = time.time()
-        cluster.run("volume", "backup", "data", timeout_s=3600).check_returncode()
+        done = cluster.run("volume", "backup", "data", timeout_s=3600)
+        assert not done.returncode, done.stderr
     stopped_s, started_s = stop_and_start(hosts)
     what = f"first backup of {2 * file_mb} MiB to S3, of which half must be read again, with 16 MiB added"
     phases = {"before the stop, s": stopped_s - began_s}
