@@ -8,6 +8,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import click
+from msgspec.structs import replace
 
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
@@ -131,8 +132,6 @@ def _prepare_project(
     session: Session, job: Job, source: JobSource, needs: Needs, *, build: bool, prefer: str
 ) -> tuple[Job, JobSource]:
     """Provide what a Compose project needs besides its job. Returns what to submit."""
-    from msgspec.structs import replace
-
     from daemon.cli import compose_data, compose_local, compose_update
     from daemon.cli.apply.resources import needed
 

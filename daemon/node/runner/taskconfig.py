@@ -162,9 +162,8 @@ def build(
     # a task must not give itself other devices, so these variables win over those of the job
     added = {**start.env, **delivered.tokens, **delivered.env, **devices.env}
     interpolator = interpolator.with_env(added)
-    mounts = show(
-        _mounts(placed, task, start, node, interpolator), layout.task(name), capabilities, task.driver
-    )
+    requested = _mounts(placed, task, start, node, interpolator)
+    mounts = show(requested, layout.task(name), capabilities, task.driver)
     config = interpolator.value(task.config)
     if start.wrote_files:
         make_executable(layout, name, config.get("command"), capabilities)
@@ -178,8 +177,7 @@ def build(
         dns = placed.group.networks[0].dns if placed.group.networks else None
         # an engine writes the file itself, and knows which network its container is in
         is_image = capabilities.fs_isolation == "image"
-        has_own = any(each.task_path.strip("/") in ("etc", "etc/resolv.conf") for each in mounts)
-        if dns or (on_host and mode == "host" and not is_image and not has_own):
+        if dns or (on_host and mode == "host" and not is_image and not _covers_resolver(mounts)):
             servers = on_engine if is_image else on_host
             mounts += (resolver_mount(dns or DNSConfig(), layout.task(name), interpolator, servers),)
     return TaskConfig(
@@ -211,6 +209,10 @@ def build(
         devices=devices,
         logs=_logs(task, layout),
     )
+
+
+def _covers_resolver(mounts: tuple[Mount, ...]) -> bool:
+    return any(mount.task_path.strip("/") in ("etc", "etc/resolv.conf") for mount in mounts)
 
 
 def wanted_network(placed: Placed) -> Network:
