@@ -8,7 +8,7 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.autopilot import FEATURES, Features
 from daemon.cli.session import Session
 from daemon.model.addresses import host_port
-from daemon.model.errors import UNKNOWN_METHOD, EncampError
+from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
 from daemon.model.resources import Port
 
@@ -19,8 +19,8 @@ def features(session: Session) -> Features:
     """The defaults, if the servers are older than this call."""
     try:
         return session.call(FEATURES)
-    except EncampError as error:
-        if not error.message.startswith(UNKNOWN_METHOD):
+    except Unavailable as error:
+        if not error.details.get("too_old"):
             raise
     return Features()
 

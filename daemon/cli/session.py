@@ -167,10 +167,13 @@ class Session:
         from daemon.api.autopilot import SERVER_MEMBERS
         from daemon.model.server import upgrade_advice
 
-        servers = self._connection.call(
-            SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S
-        ).servers
-        return upgrade_advice(servers)
+        try:
+            members = self._connection.call(
+                SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S
+            )
+        except PermissionDenied:
+            return "finish the upgrade of the servers"
+        return upgrade_advice(members.servers)
 
     def stream(self, method: Operation[Any, Any], **fields: Any) -> StreamPort:
         """Open a stream, to be used as a context manager."""

@@ -55,6 +55,7 @@ class World:
         #: what a scenario is about, once it has happened.
         self.seen = {}
         self.on_append = lambda machine, entries: None
+        self.cpu_percent = lambda task: 0.0
         #: HTTP paths whose checks fail.
         self.broken_paths = set()
         #: the jobs whose prestart tasks do not end.

@@ -7,12 +7,15 @@ down for minutes either. Its use of the processor tells the two apart.
 from __future__ import annotations
 
 import asyncio
+import logging
 
 from daemon.aio.futures import first
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
 from daemon.node.drivers.remote import RemoteDriver
 from plugins.driver import DriverError
+
+log = logging.getLogger("encamp.node")
 
 #: a task that uses less than this share of a core is idle.
 _IDLE_SHARE = 0.001
@@ -44,8 +47,13 @@ async def _await_idle(driver: RemoteDriver, task_id: str, idle_s: float) -> None
 
 
 async def _cpu_ns(driver: RemoteDriver, task_id: str) -> int | None:
-    """None if the driver cannot say it, which is no reason to kill."""
+    """None if the driver cannot say it now, which is no reason to kill. One that never can has only idle tasks."""
     try:
         return (await driver.stats(task_id)).cpu_total_ns
-    except (DriverError, EncampError, TimeoutError):
+    except DriverError as error:
+        return None if error.recoverable else 0
+    except (EncampError, TimeoutError):
         return None
+    except Exception:  # a fault of a driver must not keep the task from stopping
+        log.exception("cannot read the usage of task %s", task_id)
+        return 0

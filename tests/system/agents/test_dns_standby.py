@@ -63,7 +63,8 @@ def test_names_resolve_while_the_agent_is_away(make_agent):
                 "more lookups", lambda: len(answers()) > known + rounds * len(NAMES), 60, detail=agent.tail
             )
 
-        assert not standbys()
+        # before any query, because the task has no other name server
+        wait_for("a standby", standbys, detail=agent.tail)
         (shared / "go").touch()
         for end in (agent.kill, agent.stop):
             wait_for("a standby", standbys, detail=agent.tail)
