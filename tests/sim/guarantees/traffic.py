@@ -11,6 +11,11 @@ from tests.sim.guarantees.observer import MACHINES, NOTICE_S
 _UPDATE_S = 5.0
 
 
+def _is_only_suspected(task):
+    """It does not respond, but the cluster cannot know that it is dead."""
+    return not task.responds and task.signalled_s is None and (task.hangs or task.machine.was_rebooted)
+
+
 class TrafficChecker:
     """At each sample, looks where each ingress node would send a request. `urls`: (job, host, path)."""
 
@@ -52,13 +57,16 @@ class TrafficChecker:
             refusing = []
             for proxy in proxies:
                 targets = proxy.targets(host, path)
+                # trying suspects for want of any other instance is no worse than refusing, and has the same limit
+                is_last_resort = self._observer.is_calm and all(map(_is_only_suspected, targets))
                 for task in targets:
                     task.accept_request()
-                    self._check_target(job_id, url, task)
+                    if not is_last_resort:
+                        self._check_target(job_id, url, task)
                     self._check_not_replaced(job_id, f"the ingress of {proxy.name}", task)
                 for task in proxy.mesh_targets(job_id):
                     self._check_not_replaced(job_id, f"the mesh of {proxy.name}", task)
-                if not targets:
+                if not targets or is_last_resort:
                     refusing.append(proxy)
             self._check_refusals(job_id, host, url, refusing)
 
@@ -69,8 +77,7 @@ class TrafficChecker:
         noticed_s = observer.now_s - NOTICE_S
         if task.signalled_s is None and task.responded_until_s > noticed_s:
             return
-        is_only_suspected = task.signalled_s is None and (task.hangs or task.machine.was_rebooted)
-        if is_only_suspected and not self._known_instances(job_id):
+        if _is_only_suspected(task) and not self._known_instances(job_id):
             return
         during = observer.timeline.since(noticed_s, job_id)
         if task.signalled_s is not None:
