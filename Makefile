@@ -74,7 +74,8 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
 
 interop-tools: browser
-	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql)
+	@$(if $(SHORT),,contrib/dev/prepare-machine docker.io docker-registry busybox-static iproute2 nftables redis-server nginx libnginx-mod-stream postgresql \
+		caddy pebble lego gunicorn python3-django python3-socketio python3-aiohttp)
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
 
 test-interop: interop-tools  ## against other people's programs, which it installs; SHORT=1: the selection for CI

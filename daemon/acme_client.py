@@ -13,19 +13,22 @@ import signal
 import socket
 import sys
 import time
+from contextlib import closing
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 from daemon.model.ingress import CHALLENGE_PATH
 from plugins.syscalls import memfd_create
-from plugins.tls import configure_libraries
+from plugins.tls import client_context, configure_libraries
 
 if TYPE_CHECKING:
     from acme.client import ClientV2
 
 Json = dict[str, Any]
 _ADDRESSES_MAX, _CHECK_S, _REQUEST_S, _ORDER_S = 8, 4, 20, 90
+_REDIRECTS_MAX = 10
+_PORTS = {"http": 80, "https": 443}
 
 
 def _addresses(host: str, resolver: str) -> list[str]:
@@ -39,6 +42,54 @@ def _addresses(host: str, resolver: str) -> list[str]:
     return sorted(names.resolve_name(host, lifetime=2 * _CHECK_S).addresses())
 
 
+class _BadRedirect(Exception):
+    """The text completes "a server redirects the challenge"."""
+
+
+def _get(url: str, address: str) -> tuple[bytes, str]:
+    """The beginning of the body, and the target of a redirect. Raises: OSError, HTTPException."""
+    parts = urlsplit(url)
+    with closing(http.client.HTTPConnection(address, _PORTS[parts.scheme], timeout=_CHECK_S)) as connection:
+        connection.connect()
+        if parts.scheme == "https":
+            # an authority accepts any certificate here, because the name has none yet
+            context = client_context(verify=False)
+            connection.sock = context.wrap_socket(connection.sock, server_hostname=parts.hostname)
+        connection.request("GET", parts.path, headers={"Host": parts.hostname or ""})
+        response = connection.getresponse()
+        is_redirect = 300 <= response.status < 400
+        return response.read(200), response.getheader("Location", "") if is_redirect else ""
+
+
+def _fetch_challenge(host: str, address: str, token: str, resolver: str) -> bytes:
+    """Follows only redirects that keep the path, so that a job's name cannot make the leader request any URL.
+
+    Raises: OSError, HTTPException, _BadRedirect.
+    """
+    path = CHALLENGE_PATH + token
+    url = f"http://{host}{path}"
+    body, location = _get(url, address)
+    for _ in range(_REDIRECTS_MAX):
+        if not location:
+            return body
+        try:
+            url = urljoin(url, location)
+            parts = urlsplit(url)
+            if (
+                parts.scheme not in _PORTS
+                or parts.port not in (None, _PORTS[parts.scheme])
+                or parts.path != path
+            ):
+                raise ValueError("a redirect must keep the path, and use port 80 or 443")
+            if parts.hostname != host:
+                host = parts.hostname or ""
+                address = _addresses(host, resolver)[0]
+            body, location = _get(url, address)
+        except Exception as error:
+            raise _BadRedirect(f"to {url.replace(token, 'TOKEN')[:200]!r}, which fails: {error}") from None
+    raise _BadRedirect("in a loop")
+
+
 def check(asked: Json) -> Json:
     """Request a challenge as the authority would. An address that does not respond may be a node that is down."""
     host, token = asked["host"], secrets.token_urlsafe()
@@ -49,9 +100,11 @@ def check(asked: Json) -> Json:
     reached = False
     for address in addresses:
         try:
-            connection = http.client.HTTPConnection(address, 80, timeout=_CHECK_S)
-            connection.request("GET", CHALLENGE_PATH + token, headers={"Host": host})
-            body = connection.getresponse().read(200)
+            body = _fetch_challenge(host, address, token, asked["resolver"])
+        except _BadRedirect as error:
+            return {
+                "problem": f"{host} resolves to {address}, where a server redirects the challenge {error}"
+            }
         except (OSError, http.client.HTTPException):
             continue
         if body != f"{token}.{asked['thumbprint']}".encode():
@@ -120,8 +173,25 @@ def _order(client: ClientV2, host: str, key: str) -> str:
     return client.poll_and_finalize(order, deadline).fullchain_pem
 
 
+def _renewals(client: ClientV2, chains: dict[str, str]) -> Json:
+    """For each certificate: when the authority wants it renewed, and when to ask again."""
+    from acme import errors
+
+    result: Json = {"renewals": {}}
+    for id_, chain in chains.items():
+        try:
+            renewal, again = client.renewal_time(chain.encode())
+        except errors.ARIError as error:
+            result["problem"] = f"{id_}: {error.__cause__ or error}"
+            continue
+        result["renewals"][id_] = {"ask_s": again.timestamp()}
+        if renewal is not None:
+            result["renewals"][id_]["renew_s"] = renewal.timestamp()
+    return result
+
+
 def at_authority(asked: Json) -> Json:
-    """The steps `terms`, `register` and `order`."""
+    """The steps `terms`, `renewal_info`, `register` and `order`."""
     from acme import errors, messages
 
     result: Json = {}
@@ -129,6 +199,8 @@ def at_authority(asked: Json) -> Json:
         client = _client(asked, result)
         if asked["step"] == "terms":
             return {"terms": client.directory.meta.terms_of_service}
+        if asked["step"] == "renewal_info":
+            return _renewals(client, asked["chains"])
         _sign_in(client, asked["email"])
         if asked["step"] == "order":
             result["chain"] = _order(client, asked["host"], asked["key"])

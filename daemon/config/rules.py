@@ -308,6 +308,24 @@ def _check_ingress(ingress: IngressNodeSettings, need: Need) -> None:
         "address must be an IP address",
     )
     need(0 < ingress.uid < 2**31, "client.ingress.uid", "uid must be that of a user other than root")
+    for key in ("public_http_port", "public_https_port"):
+        need(
+            0 <= getattr(ingress, key) < 65536, f"client.ingress.{key}", f"{key} must be between 1 and 65535"
+        )
+    for key in ("trusted_proxies", "proxy_protocol"):
+        for network in getattr(ingress, key):
+            fault = _proxy_fault(network)
+            need(not fault, f"client.ingress.{key}", f'"{network}" {fault}', f'{key} = ["10.0.0.2"]')
+
+
+def _proxy_fault(network: str) -> str:
+    try:
+        parsed = ipaddress.ip_network(network)
+    except ValueError:
+        return "is not an address or a network such as 10.0.0.0/24"
+    if "%" in network:
+        return "must not have a zone"
+    return "" if parsed.prefixlen else "would let every client forge its address; list only the proxies"
 
 
 def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:

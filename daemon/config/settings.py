@@ -161,6 +161,15 @@ class IngressNodeSettings(Settings, frozen=True, kw_only=True):
     https_port: int = 443
     caddy: str = "caddy"
     uid: int = 79999
+    public_http_port: int = 0
+    public_https_port: int = 0
+    trusted_proxies: tuple[str, ...] = ()
+    proxy_protocol: tuple[str, ...] = ()
+
+    @property
+    def public_ports(self) -> tuple[int, int]:
+        """The ports that clients use for HTTP and HTTPS."""
+        return self.public_http_port or self.http_port, self.public_https_port or self.https_port
 
 
 class ArtifactSettings(Settings, frozen=True, kw_only=True):

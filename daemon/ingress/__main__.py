@@ -18,13 +18,19 @@ import encamp
 from daemon.aio.futures import first
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.ingress import caddy
+from daemon.config.settings import IngressNodeSettings
+from daemon.ingress import caddy, handover
 from daemon.ingress.access_log import AccessLog
-from daemon.ingress.config import BASE, CLIENT_FILE, MODERN_OPTIONS, Site, caddy_config, tls_app
+from daemon.ingress.certificates import CertificateServer, static_app
+from daemon.ingress.config import base_config, caddy_config
+from daemon.ingress.forwarding import CLIENT_FILE
+from daemon.ingress.outliers import TICK_S, Outliers
+from daemon.ingress.probe import responds
+from daemon.ingress.site import DYNAMIC, STREAMS, Json, Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
-from daemon.model.ingress import KeyPair
+from daemon.model.ingress import IngressConfig, KeyPair
 from daemon.model.route import TLS_MODES
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
@@ -34,15 +40,25 @@ log = logging.getLogger("encamp.ingress")
 #: a new route and its certificate arrive within this time, and share a reload.
 _BATCH_S = 0.25
 _RETRY_S = 2.0
+#: the instances of a route are watched for so long after a request has arrived.
+_WATCHED_S = 10.0
 
 
 class Ingress:
-    """Instances change at once. Everything else waits for a reload."""
+    """Instances change at once, and so do certificates if Caddy fetches them. Everything else needs a reload."""
 
-    def __init__(self, upstreams: Upstreams, dns_port: int) -> None:
+    def __init__(
+        self, scope: Scope, upstreams: Upstreams, certificates: CertificateServer, site: Site
+    ) -> None:
+        self._scope = scope
         self._upstreams = upstreams
+        self._certificates = certificates
+        self._site = site
         self._table = self._loaded = Table()
-        self._site = Site(self._table.settings, dns_port)
+        self._caddy_config: Json = {}
+        self._predecessors = handover.other_processes(Path())
+        self._outliers = Outliers(scope, lambda: self._table, responds)
+        upstreams.ejected = self._outliers.ejected
         self._changed = Signal()
         self._log = AccessLog()
         self._log_fd = caddy.log_pipe(self._on_log)
@@ -62,7 +78,8 @@ class Ingress:
         table = self._table = decode(Path(path).read_bytes(), Table)
         # until the reload, Caddy asks for the pools of its configuration
         old = {each.pool: self._upstreams.pools.get(each.pool, ()) for each in self._loaded.config.frontends}
-        self._upstreams.pools = old | table.pools
+        self._upstreams.set_pools(old | table.pools, monotonic())
+        self._upstreams.sticky_pools = {each.pool for each in table.config.frontends if each.route.sticky}
         self._changed.notify()
         return table.is_needed
 
@@ -77,6 +94,7 @@ class Ingress:
             version=self._loaded.config_version,
             problem=self._problem,
             errors=errors,
+            hanging=self._outliers.hanging(),
             release=encamp.__version__,
         )
         if with_statistics:
@@ -100,16 +118,37 @@ class Ingress:
         """Runs for ever."""
         await self._changed.wait_past(0)
         while True:
-            self._site, began_s = Site(self._table.settings, self._site.dns_port), monotonic()
+            settings = self._table.settings
+            began_s = monotonic()
             try:
-                async with caddy.running(self._site.settings, "run", BASE, self._log_fd) as process:
+                self._site = self._site._replace(settings=settings, version=await caddy.version(settings))
+                async with caddy.running(settings, "run", base_config(self._site), self._log_fd) as process:
                     with closing(Watchdog(CADDY, process.pid, caddy.ping)) as self._watchdog:
                         if (code := await first(process.wait(), self._follow())) is not None:
                             self._exited(code, self._watchdog.verdict)
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
+            self.end_predecessors()
             self._loaded = Table()
+            self._caddy_config = {}
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
+
+    async def watch_instances(self) -> None:
+        """Runs for ever."""
+        while True:
+            await asyncio.sleep(TICK_S)
+            table = self._table
+            asked = self._upstreams.asked_since(monotonic() - _WATCHED_S)
+            pools = {name for name in asked if len(table.pools.get(name, ())) > 1}
+            busy = await caddy.busy_instances() if pools else set()
+            responded, abandoned = self._log.take_instances()
+            frontends = (frontend for frontend in table.config.frontends if frontend.pool in pools)
+            self._outliers.observe(frontends, busy=busy, responded=responded, abandoned=abandoned)
+
+    def end_predecessors(self) -> None:
+        """If this process cannot take over, they may be in its way, and their access rules get out of date."""
+        while self._predecessors:
+            handover.kill(self._predecessors.pop())
 
     def _exited(self, code: int, hang: str) -> None:
         """Caddy restarts before the agent polls again, so the reason is kept for the next report."""
@@ -130,9 +169,13 @@ class Ingress:
 
     async def _follow(self) -> None:
         """Reload Caddy after each change, until other settings need a new process."""
-        while (table := self._table).settings == self._site.settings:
-            if table.config_version == self._loaded.config_version:
-                self._problem = ""
+        while _of_process(self._table.settings) == _of_process(self._site.settings):
+            table = self._table
+            if (
+                table.config_version == self._loaded.config_version
+                and table.settings == self._loaded.settings
+            ):
+                self._problem = self._site.problem
                 await self._changed.wait_past(self._changed.value)
                 await asyncio.sleep(_BATCH_S)
                 continue
@@ -141,37 +184,52 @@ class Ingress:
                 self._loaded = table
             except OSError as error:
                 self._fail(f"Caddy cannot load the routes: {str(error) or 'it does not respond'}")
+                self.end_predecessors()
                 await asyncio.sleep(_RETRY_S)
+            while self._predecessors:
+                ports = table.settings.http_port, table.settings.https_port
+                self._scope.spawn(handover.retire(self._predecessors.pop(), ports), "predecessor")
 
     async def _reload(self, table: Table) -> None:
         """Raises: OSError."""
-        config, settings = table.config, table.settings
-        if not self._loaded.is_needed:
+        self._site = self._site._replace(settings=table.settings)
+        if not self._loaded.is_needed and not self._predecessors:
             _check_ports(table)
+        config = await self._without_rejected_certificates(table.config)
+        self._certificates.config = config
         if config.client is not None and config.client != self._loaded.config.client:
-            caddy.write(CLIENT_FILE, config.client.chain + config.client.key, settings)
-        own = {
-            config.certificates.get(each.route.host)
-            for each in config.frontends
-            if each.route.tls not in TLS_MODES
-        }
-        self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}
-        while True:
-            usable = {
-                host: pair for host, pair in config.certificates.items() if self._accepted.get(pair, True)
-            }
+            caddy.write(CLIENT_FILE, config.client.chain + config.client.key, table.settings)
+            self._caddy_config = {}
+        while (wanted := caddy_config(config, self._site)) != self._caddy_config:
+            self._upstreams.keeps_bodies = self._site.has(DYNAMIC)
+            self._caddy_config = {}  # after a timeout, nobody knows which one Caddy has
             try:
-                return await caddy.load(caddy_config(replace(config, certificates=usable), self._site))
+                await caddy.load(wanted)
+                self._caddy_config = wanted
             except caddy.Refused as error:
-                if self._site.is_modern and any(each in str(error) for each in MODERN_OPTIONS):
-                    self._site = self._site._replace(is_modern=False)
-                elif suspects := [each for each in own if each is not None and each not in self._accepted]:
-                    for pair in suspects:
-                        self._accepted[pair] = await caddy.is_valid(
-                            settings, {"apps": {"tls": tls_app(pair)}}
-                        )
-                else:
+                if "unknown field" not in str(error) or not self._site.has(STREAMS):
                     raise
+                self._site = self._site.older()
+
+    async def _without_rejected_certificates(self, config: IngressConfig) -> IngressConfig:
+        """Raises: OSError."""
+        hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls not in TLS_MODES}
+        own = {pair for host, pair in config.certificates.items() if host in hosts}
+        self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}
+        if new := own - self._accepted.keys():
+            are_all_good = await self._accepts(*new)
+            for pair in new:
+                self._accepted[pair] = are_all_good or await self._accepts(pair)
+        usable = {host: pair for host, pair in config.certificates.items() if self._accepted.get(pair, True)}
+        return replace(config, certificates=usable)
+
+    async def _accepts(self, *pairs: KeyPair) -> bool:
+        return await caddy.is_valid(self._site.settings, {"apps": {"tls": static_app(*pairs)}})
+
+
+def _of_process(settings: IngressNodeSettings) -> tuple[object, ...]:
+    """The settings whose change needs a new Caddy."""
+    return settings.caddy, settings.uid, settings.address, settings.http_port, settings.https_port
 
 
 def _check_ports(table: Table) -> None:
@@ -191,11 +249,20 @@ def _check_ports(table: Table) -> None:
 async def _serve(agent: socket.socket) -> None:
     upstreams = Upstreams()
     names = await asyncio.start_server(upstreams.serve, "127.0.0.1", 0, backlog=4096)
-    ingress = Ingress(upstreams, names.sockets[0].getsockname()[1])
+    certificates = CertificateServer()
+    keys = await asyncio.start_server(certificates.serve, "127.0.0.1", 0, backlog=4096)
+    site = Site(
+        IngressNodeSettings(),
+        dns_port=names.sockets[0].getsockname()[1],
+        certificates_url=f"http://127.0.0.1:{keys.sockets[0].getsockname()[1]}/{certificates.secret}",
+    )
     async with Scope("ingress") as scope:
+        ingress = Ingress(scope, upstreams, certificates, site)
         scope.keep("Caddy", ingress.run)
         scope.keep("probes", upstreams.probe)
+        scope.keep("instances", ingress.watch_instances)
         await control.serve(agent, ingress.load, ingress.report)
+        ingress.end_predecessors()
     shutil.rmtree(caddy.HOME, ignore_errors=True)
 
 

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import msgspec
 
+from daemon.ingress.forwarding import DOWN, WAITING
 from daemon.model.ingress import Requests
 
 _LINE_MAX = 1 << 16
@@ -13,15 +14,17 @@ _CLIENT_CLOSED = 499
 _ERROR_KEPT_S = 300
 #: browsers cancel many requests sooner than this, without any fault of the service.
 _ABANDONED_MIN_US = 1_000_000
+#: a request that ends without a response after this time is a reason to probe its instance.
+_UNANSWERED_MIN_NS = 200_000_000
+_RECENT_NS = 2_000_000_000
 
 
 class _Line(msgspec.Struct, gc=False):
     logger: str = ""
     msg: str = ""
     error: str = ""
-    #: the id of the route. For a forwarded request also, after spaces: the ms until the instance's headers, if it has
-    #: sent any, with a slash and their Content-Length, and a slash and a 1 for a GET of the route's own path; and
-    #: Caddy's error.
+    #: `ROUTE`, or for a forwarded request `ROUTE|INSTANCE MS/LENGTH ERROR`. `MS` is the time until the instance's
+    #: headers, if it has sent any, and `LENGTH` their Content-Length. `/1` follows for a GET of the route's own path.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -44,6 +47,8 @@ class AccessLog:
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
         self._succeeded: set[str] = set()
+        self._responding: set[str] = set()
+        self._silent: set[str] = set()
         #: the routes whose own path has a page, and those where it has disappeared.
         self._pages: set[str] = set()
         self._missing_pages: set[str] = set()
@@ -65,10 +70,19 @@ class AccessLog:
                 self.last_message = line.msg[:300]
 
     def _count(self, line: _Line, now_s: float) -> None:
-        id_, is_forwarded, rest = line.user_id.partition(" ")
+        target, is_forwarded, rest = line.user_id.partition(" ")
+        id_, _, instance = target.partition("|")
         headers, _, error = rest.partition(" ")
         headers_ms, _, details = headers.partition("/")
         length, _, is_own_path = details.partition("/")
+        if instance.startswith((WAITING, DOWN)):
+            error = "no upstreams available"
+        elif headers_ms:
+            # a WebSocket or a download that ends now has got its headers long ago
+            if 0 < line.duration < _RECENT_NS:
+                self._responding.add(instance)
+        elif instance and line.duration >= _UNANSWERED_MIN_NS:
+            self._silent.add(instance)
         if is_own_path and headers_ms:
             self._note_page(id_, line.status)
         counts, duration_us = self._counts[id_], line.duration // 1000
@@ -139,6 +153,12 @@ class AccessLog:
         """The routes whose instances have given a status below 400 since the last call."""
         found = tuple(self._succeeded)
         self._succeeded.clear()
+        return found
+
+    def take_instances(self) -> tuple[set[str], set[str]]:
+        """The instances that have responded since the last call, and those for which a client has waited in vain."""
+        found = self._responding, self._silent
+        self._responding, self._silent = set(), set()
         return found
 
     def take_missing_pages(self) -> tuple[str, ...]:

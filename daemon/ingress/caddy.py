@@ -11,13 +11,13 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress.config import ADMIN_SOCKET, Json
+from daemon.ingress.site import Json, Version, version_in
 from plugins.private import private_directory, replace_private_file
 from plugins.syscalls import become_listener, die_with_parent
 
 #: relative, because Caddy's user cannot enter the directories above it.
 HOME = Path("caddy")
-_LOAD_S = 60.0
+_LOAD_S, _STOP_S, _QUERY_S = 60.0, 10.0, 2.0
 _PIPE_BYTES = 1 << 20
 #: the log is read in batches, so that a request does not cost a switch of processes.
 _BATCH_S = 0.05
@@ -25,6 +25,23 @@ _BATCH_S = 0.05
 
 class Refused(OSError):
     """Caddy keeps its previous configuration."""
+
+
+def _admin_socket(ingress_pid: int) -> Path:
+    """During an upgrade, two ingress processes share the directory."""
+    return HOME / f"admin-{ingress_pid}.sock"
+
+
+def admin_socket_of(predecessor_pid: int) -> Path:
+    """In version 0.4, the name has no pid."""
+    path = _admin_socket(predecessor_pid)
+    return path if path.exists() else HOME / "admin.sock"
+
+
+def _encoded(config: Json) -> bytes:
+    listen = f"unix/{_admin_socket(os.getpid()).name}"
+    admin = {"listen": listen, "origins": ["localhost"], "config": {"persist": False}}
+    return json.dumps(config | {"admin": admin}).encode()
 
 
 def write(name: str, text: str, settings: IngressNodeSettings) -> None:
@@ -36,7 +53,7 @@ def write(name: str, text: str, settings: IngressNodeSettings) -> None:
 
 @asynccontextmanager
 async def running(
-    settings: IngressNodeSettings, command: str, config: Json, log_fd: int = asyncio.subprocess.DEVNULL
+    settings: IngressNodeSettings, command: str, config: Json | None, log_fd: int = asyncio.subprocess.DEVNULL
 ) -> AsyncIterator[asyncio.subprocess.Process]:
     """A command of Caddy, which ends with the block, or with this process. Raises: OSError."""
 
@@ -45,13 +62,14 @@ async def running(
             become_listener(settings.uid)
         die_with_parent()
 
+    options = [] if config is None else ["--config", "-"]
     private_directory(HOME)
     if not os.getuid():
         os.chown(HOME, settings.uid, settings.uid)
     # by its descriptor, since it may be installed in a directory that only root can enter
     with open(settings.caddy, "rb") as program:
         process = await asyncio.create_subprocess_exec(
-            *("caddy", command, "--config", "-"),
+            *("caddy", command, *options),
             executable=f"/proc/self/fd/{program.fileno()}",
             pass_fds=[program.fileno()],
             cwd=HOME,
@@ -64,7 +82,8 @@ async def running(
         )
     try:
         assert process.stdin is not None
-        process.stdin.write(json.dumps(config).encode())
+        if config is not None:
+            process.stdin.write(_encoded(config))
         process.stdin.close()
         yield process
     finally:
@@ -88,6 +107,16 @@ def log_pipe(on_data: Callable[[bytes], None]) -> int:
     return writing
 
 
+async def version(settings: IngressNodeSettings) -> Version:
+    """Raises: OSError."""
+    async with (
+        asyncio.timeout(_LOAD_S),
+        running(settings, "version", None, asyncio.subprocess.PIPE) as process,
+    ):
+        output, _ = await process.communicate()
+    return version_in(output.decode(errors="replace"))
+
+
 async def is_valid(settings: IngressNodeSettings, config: Json) -> bool:
     """Raises: OSError."""
     async with asyncio.timeout(_LOAD_S), running(settings, "validate", config) as process:
@@ -96,7 +125,7 @@ async def is_valid(settings: IngressNodeSettings, config: Json) -> bool:
 
 async def load(config: Json) -> None:
     """Raises: OSError."""
-    await _ask("POST /load", json.dumps(config).encode(), _LOAD_S)
+    await _ask("POST /load", _encoded(config), _LOAD_S)
 
 
 async def ping() -> None:
@@ -105,7 +134,20 @@ async def ping() -> None:
         await _ask("GET /reverse_proxy/upstreams", b"", _LOAD_S)
 
 
-async def _ask(request: str, body: bytes, deadline_s: float) -> None:
+async def busy_instances() -> set[str]:
+    """The names of the instances that have open requests; none if Caddy does not say."""
+    with suppress(OSError, ValueError):
+        found = json.loads(await _ask("GET /reverse_proxy/upstreams", b"", _QUERY_S))
+        return {instance["address"] for instance in found if instance["num_requests"]}
+    return set()
+
+
+async def stop_listening(predecessor_pid: int) -> None:
+    """The Caddy of that ingress process still completes its requests. Raises: OSError."""
+    await _ask("POST /config/apps", b"{}", _STOP_S, admin_socket_of(predecessor_pid))
+
+
+async def _ask(request: str, body: bytes, deadline_s: float, socket: Path | None = None) -> str:
     """Waits for a Caddy that is starting. Raises: OSError."""
     # without must-revalidate, Caddy would not read a changed file again
     head = (
@@ -115,7 +157,7 @@ async def _ask(request: str, body: bytes, deadline_s: float) -> None:
     async with asyncio.timeout(deadline_s):
         while True:
             with suppress(FileNotFoundError, ConnectionRefusedError):
-                reader, writer = await asyncio.open_unix_connection(HOME / ADMIN_SOCKET)
+                reader, writer = await asyncio.open_unix_connection(socket or _admin_socket(os.getpid()))
                 break
             await asyncio.sleep(0.02)
         try:
@@ -127,3 +169,4 @@ async def _ask(request: str, body: bytes, deadline_s: float) -> None:
         with suppress(ValueError, KeyError):
             text = json.loads(text)["error"]
         raise Refused(text.rpartition("loading new config: ")[2][-300:] or "it has closed the connection")
+    return text

@@ -6,28 +6,20 @@ texts of a job in it are host names, paths and networks, whose rules allow no `{
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections import defaultdict
 from collections.abc import Iterator
-from ipaddress import ip_network
-from typing import Any, NamedTuple
 
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress import paths
+from daemon.ingress import certificates, forwarding, paths, proxies
+from daemon.ingress.site import STREAMS, Json, Site
 from daemon.model.addresses import host_port
-from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig, KeyPair, Transport
-from daemon.model.route import NO_TLS, Route
+from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig
+from daemon.model.route import ACME, NO_TLS, Route
 
-Json = dict[str, Any]
-#: files in Caddy's working directory.
-ADMIN_SOCKET, CLIENT_FILE = "admin.sock", "client.pem"
-ZONE = "route.encamp."
-#: the prefix of the name of a pool's canaries.
-CANARY = "canary-"
-
-#: these came with Caddy 2.7.
-MODERN_OPTIONS = ("stream_close_delay", "enable_full_duplex")
+#: for load balancers. With a usual name, the monitor of a service whose route is gone would see a success.
+_HEALTH_PATH = "/.encamp/health"
+_UNKNOWN_CLIENT = "The proxy in front of this server has not passed on your address.\n"
 _NOT_READY = "This route is not ready.\n"
 _DELETED = ("request", "resp_headers", "size", "bytes_read")
 _ENCODER = {
@@ -35,95 +27,87 @@ _ENCODER = {
     "wrap": {"format": "json", "time_key": "", "level_key": "", "duration_format": "nano"},
     "fields": {each: {"filter": "delete"} for each in _DELETED},
 }
-#: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
-#: would repeat a GET that crashes the application 50 times.
-_RETRIED = [
-    {"not": [{"vars_regexp": {"{http.reverse_proxy.upstream.hostport}": {"pattern": r":\d+$"}}}]},
-    {"method": ["GET"], "vars_regexp": {"{http.request.duration_ms}": {"pattern": r"^[12]?\d?\d(\.|$)"}}},
-]
-#: Caddy starts with this, and serves nothing.
-BASE: Json = {
-    "admin": {"listen": f"unix/{ADMIN_SOCKET}", "origins": ["localhost"], "config": {"persist": False}},
-    # Caddy 2.6 encodes each request for the proxy's debug log, even if that level is off
-    "logging": {"logs": {"default": {"encoder": _ENCODER, "exclude": ["http.handlers.reverse_proxy"]}}},
+_CONNECTION = "{encamp.connection}"
+#: with full duplex, Go drops a connection without notice if a request's body was not read (golang/go#68560).
+_CLOSE_AFTER_BODY: Json = {
+    "handler": "map",
+    "source": "{http.request.proto} {http.request.method} {http.request.header.Content-Length}",
+    "destinations": [_CONNECTION],
+    "mappings": [{"input_regexp": r"^HTTP/(2.*|1\.1 (GET|HEAD) )$", "outputs": ["keep-alive"]}],
+    "defaults": ["close"],
 }
 
 
-class Site(NamedTuple):
-    """What differs between ingress nodes."""
-
-    settings: IngressNodeSettings
-    dns_port: int
-    #: Caddy has the `MODERN_OPTIONS`.
-    is_modern: bool = True
+def base_config(site: Site) -> Json:
+    """Caddy starts with this, and serves nothing."""
+    log: Json = {"encoder": _ENCODER}
+    # only the proxy's log says that an instance has broken off a response, but Caddy 2.6 encodes each request for it
+    if not site.has(STREAMS):
+        log["exclude"] = ["http.handlers.reverse_proxy"]
+    return {"logging": {"logs": {"default": log}}}
 
 
 def caddy_config(config: IngressConfig, site: Site) -> Json:
     settings = site.settings
+    secure_hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls != NO_TLS}
+    ended_tls = proxies.ended_tls(site)
     plain: list[Json] = []
     secure: list[Json] = []
-    if config.thumbprint:
-        # only this cluster's account can use such a response, so it is safe for any token (RFC 8555, 8.1)
-        token = {"name": "token", "pattern": f"^{re.escape(CHALLENGE_PATH)}([A-Za-z0-9_-]+)$"}
-        plain.append(
-            _when({"path_regexp": token}, _respond(200, f"{{http.regexp.token.1}}.{config.thumbprint}"))
-        )
-    for each, match, handlers in _rules(config, site):
-        route = each.route
-        if route.tls == NO_TLS:
-            plain += _logged(route, *handlers)
-        else:
-            plain += _logged(
-                route, _when(match, _redirect("https", each.redirect_to or route.host, settings))
-            )
-        if route.host in config.certificates:
-            secure += _logged(route, *handlers)
+    for frontend, match, rules in _rules(config, site):
+        route = frontend.route
+        if route.host in secure_hosts:
+            secure += _logged(route, *rules)
+        if route.tls != NO_TLS and route.redirect_http:
+            unencrypted = match if ended_tls is None else match | {"not": [ended_tls]}
+            redirect = _redirect("https", frontend.redirect_to or route.host, settings)
+            plain += _logged(route, _when(unencrypted, redirect))
+            if ended_tls is None:
+                continue
+        plain += _logged(route, *rules)
 
-    def server(port: int, routes: list[Json]) -> Json:
-        return {
-            "listen": [host_port(settings.address, port)],
-            "routes": [
-                _when(paths.REFUSED, _respond(400, paths.REFUSAL)),
-                *paths.merge_leading_slashes(frontend.route for frontend in config.frontends),
-                *routes,
-                {"handle": [_respond(404, "There is no route for this host name and path.\n")]},
-            ],
-            "automatic_https": {"disable": True},
-            "protocols": ["h1", "h2"],
-            "read_header_timeout": "30s",
-            "logs": {},
-        } | ({"enable_full_duplex": True} if site.is_modern else {})
-
-    # by name alone, Caddy could choose the certificate of another job that also lists this name
-    policies: list[Json] = [
-        {"match": {"sni": [host]}, "certificate_selection": {"any_tag": [_tag(pair)]}}
-        for host, pair in config.certificates.items()
-    ]
     servers = {
-        "http": server(settings.http_port, plain),
-        "https": server(settings.https_port, secure) | {"tls_connection_policies": policies or [{}]},
+        "http": _server(settings.http_port, plain, config, site),
+        "https": _server(settings.https_port, secure, config, site),
     }
+    servers["https"]["tls_connection_policies"] = certificates.connection_policies(config, site)
     http = {"http_port": settings.http_port, "https_port": settings.https_port, "servers": servers}
-    # only the proxy's log says that an instance has broken off a response
-    logging = {"logs": {"default": {"encoder": _ENCODER}}} if site.is_modern else BASE["logging"]
-    return BASE | {
-        "logging": logging,
-        "apps": {"http": http, "tls": tls_app(*dict.fromkeys(config.certificates.values()))},
+    return base_config(site) | {"apps": {"http": http, "tls": certificates.tls_app(config, site)}}
+
+
+def _server(port: int, rules: list[Json], config: IngressConfig, site: Site) -> Json:
+    on_error = [
+        _when(forwarding.HAS_NO_INSTANCE, _respond(503, "")),
+        {"handle": [_respond("{http.error.status_code}", "")]},
+    ]
+    server = {
+        "listen": [host_port(site.settings.address, port)],
+        "routes": [
+            {"handle": [_CLOSE_AFTER_BODY, forwarding.STOP_WITHOUT_INSTANCE]},
+            _when(paths.REFUSED, _respond(400, paths.REFUSAL)),
+            *paths.merge_leading_slashes(frontend.route for frontend in config.frontends),
+            *_challenges(config),
+            *rules,
+            _when({"path": [_HEALTH_PATH]}, _respond(200, "ok\n")),
+            {"handle": [_respond(404, "There is no route for this host name and path.\n")]},
+        ],
+        "errors": {"routes": on_error},
+        "automatic_https": {"disable": True},
+        "protocols": ["h1", "h2"],
+        "read_header_timeout": "30s",
+        "logs": {},
     }
+    if site.has(STREAMS):
+        server["enable_full_duplex"] = True
+    return server | proxies.server_options(site)
 
 
-def tls_app(*pairs: KeyPair) -> Json:
-    loaded = [{"certificate": each.chain, "key": each.key, "tags": [_tag(each)]} for each in pairs]
-    # with stapling, a job's certificate could make Caddy request any URL, and wait for it in each reload
-    return {
-        "certificates": {"load_pem": loaded},
-        "disable_ocsp_stapling": True,
-        "cache": {"capacity": 1_000_000},
-    }
-
-
-def _tag(pair: KeyPair) -> str:
-    return hashlib.sha256(pair.chain.encode()).hexdigest()[:32]
+def _challenges(config: IngressConfig) -> Iterator[Json]:
+    """Only this cluster's account can use such a response, so it is safe for any token (RFC 8555, 8.1)."""
+    hosts = sorted({frontend.route.host for frontend in config.frontends if frontend.route.tls == ACME})
+    if hosts and config.thumbprint:
+        token = {"name": "token", "pattern": f"^{re.escape(CHALLENGE_PATH)}([A-Za-z0-9_-]+)$"}
+        response = _respond(200, f"{{http.regexp.token.1}}.{config.thumbprint}")
+        yield _when({"host": hosts, "path_regexp": token}, response)
 
 
 def _when(match: Json, *handlers: Json) -> Json:
@@ -135,22 +119,25 @@ def _logged(route: Route, *rules: Json) -> Iterator[Json]:
     for rule in rules:
         label: Json = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [route.id]}
         if rule["handle"][-1]["handler"] == "reverse_proxy":
+            target = f"{route.id}|{{http.reverse_proxy.upstream.hostport}}"
             headers = "{http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
             error = "{http.error.message}"
             label |= {
                 "source": "{http.request.method} {http.request.orig_uri}",
-                "mappings": [{"input": f"GET {route.path}", "outputs": [f"{route.id} {headers}/1 {error}"]}],
-                "defaults": [f"{route.id} {headers} {error}"],
+                "mappings": [{"input": f"GET {route.path}", "outputs": [f"{target} {headers}/1 {error}"]}],
+                "defaults": [f"{target} {headers} {error}"],
             }
         yield rule | {"handle": (label, *rule["handle"])}
 
 
-def _respond(status: int, body: str, headers: Json | None = None) -> Json:
+def _respond(status: int | str, body: str, headers: Json | None = None) -> Json:
+    headers = {"Connection": [_CONNECTION], **(headers or {})}
     return {"handler": "static_response", "status_code": status, "body": body, "headers": headers}
 
 
 def _redirect(scheme: str, host: str, settings: IngressNodeSettings) -> Json:
-    port, usual = (settings.https_port, 443) if scheme == "https" else (settings.http_port, 80)
+    http_port, https_port = settings.public_ports
+    port, usual = (https_port, 443) if scheme == "https" else (http_port, 80)
     origin = f"{scheme}://{host}" if port == usual else f"{scheme}://{host}:{port}"
     return _respond(308, "", {"Location": [origin + "{http.request.uri}"]})
 
@@ -165,16 +152,18 @@ def _rules(config: IngressConfig, site: Site) -> Iterator[tuple[Frontend, Json, 
         route = frontend.route
         if route.is_protected and not frontend.redirect_to:
             for match in paths.protected(route, paths_by_host[route.host]):
-                yield frontend, match, list(_refusals(frontend, match))
+                yield frontend, match, list(_refusals(frontend, match, site))
     for frontend in frontends:
         match = paths.served(frontend.route)
         yield frontend, match, list(_routes(frontend, match, config, site))
 
 
-def _refusals(frontend: Frontend, match: Json) -> Iterator[Json]:
+def _refusals(frontend: Frontend, match: Json, site: Site) -> Iterator[Json]:
     route = frontend.route
     if route.allow:
-        allowed = {"remote_ip": {"ranges": [str(ip_network(each)) for each in route.allow]}}
+        if unknown := proxies.unknown_client(site):
+            yield _when(match | unknown, _respond(403, _UNKNOWN_CLIENT))
+        allowed = proxies.client_in(route.allow, site)
         yield _when(match | {"not": [allowed]}, _respond(403, "Your address is not allowed.\n"))
     if route.basic_auth and not frontend.credentials:
         yield _when(match, _respond(503, _NOT_READY))
@@ -188,6 +177,8 @@ def _refusals(frontend: Frontend, match: Json) -> Iterator[Json]:
 def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) -> Iterator[Json]:
     route, authority = frontend.route, frontend.transport.authority
     if frontend.redirect_to:
+        if ended_tls := proxies.ended_tls(site):
+            yield _when(match | ended_tls, _redirect("https", frontend.redirect_to, site.settings))
         yield _when(
             match, _redirect("http" if route.tls == NO_TLS else "https", frontend.redirect_to, site.settings)
         )
@@ -204,63 +195,5 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
             asked = {"vars_regexp": {"{http.request.uri.query}": {"pattern": query}}}
             yield _when(match | page | asked, _respond(302, "", {"Location": [f"{prefix}/{suffix}"]}))
     rewrite = [{"handler": "rewrite", "strip_path_prefix": prefix}] if prefix else []
-    proxy = _proxy(_transport(frontend.transport, config, site), prefix, site)
-    if route.canary_percent:
-        # the id of a request is random
-        chosen = {"expression": f'{{http.request.uuid}} < "{0xFFFF * route.canary_percent // 100:04x}g"'}
-        yield _when(match | chosen, *rewrite, proxy | _upstreams(CANARY + frontend.pool, site))
-    yield _when(match, *rewrite, proxy | _upstreams(frontend.pool, site))
-
-
-def _resolver(site: Site) -> Json:
-    # over TCP, no response is truncated
-    return {"addresses": [f"tcp/127.0.0.1:{site.dns_port}"]}
-
-
-def _upstreams(pool: str, site: Site) -> Json:
-    return {
-        "dynamic_upstreams": {
-            "source": "srv",
-            "name": f"{pool}.{ZONE}",
-            "refresh": "250ms",
-            "resolver": _resolver(site),
-        }
-    }
-
-
-def _proxy(transport: Json, prefix: str, site: Site) -> Json:
-    own = {"Host": ["{http.request.hostport}"], "X-Real-Ip": ["{http.request.remote.host}"]}
-    own |= {"X-Forwarded-Prefix": [prefix]} if prefix else {}
-    # applications trust these headers, so clients must not set them
-    forged = [each for each in ("Forwarded", "X-Forwarded-Port", "X-Forwarded-Prefix") if each not in own]
-    return {
-        "handler": "reverse_proxy",
-        "transport": transport,
-        "load_balancing": {"try_duration": "5s", "try_interval": "100ms", "retry_match": _RETRIED},
-        "headers": {"request": {"set": own, "delete": forged}},
-    } | ({"stream_close_delay": "1h"} if site.is_modern else {})
-
-
-def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:
-    found: Json = {
-        "protocol": "http",
-        "resolver": _resolver(site),
-        "dial_timeout": "1500ms",
-        "compression": False,
-        # shorter than that of any common server: a POST fails if it meets the end of an idle connection
-        "keep_alive": {"idle_timeout": "1500ms", "max_idle_conns_per_host": 1024},
-        "versions": (["2"] if transport.authority else ["h2c", "2"]) if transport.is_http2 else ["1.1"],
-    }
-    if transport.authority:
-        roots = re.findall(r"BEGIN CERTIFICATE-+([^-]+)", config.roots[transport.authority])
-        found["tls"] = {
-            "server_name": transport.server_name,
-            "root_ca_pool": ["".join(each.split()) for each in roots],
-            "handshake_timeout": "10s",
-        }
-        if config.client is not None:
-            found["tls"] |= {
-                "client_certificate_file": CLIENT_FILE,
-                "client_certificate_key_file": CLIENT_FILE,
-            }
-    return found
+    for share, handler in forwarding.handlers(frontend, config, site):
+        yield _when(match | share, *rewrite, handler)

@@ -1,6 +1,6 @@
 """Tells Caddy by DNS where the instances of a route are, without those on machines that have stopped responding.
 
-Theory: the servers need many seconds to notice a lost node, and Caddy keeps no health of dynamic upstreams. So this
+Theory: the servers need many seconds to notice a lost node, and Caddy notices one only by failing requests. So this
 process probes each machine of the routes that are in use. A refused connection counts as a response.
 """
 
@@ -10,7 +10,7 @@ import asyncio
 import random
 import socket
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from ipaddress import ip_address
@@ -23,7 +23,7 @@ import dns.rdatatype
 import dns.rrset
 
 from daemon.aio.scope import Scope
-from daemon.ingress.config import CANARY, ZONE
+from daemon.ingress.forwarding import CANARY, DOWN, WAITING, host_name
 from daemon.model.ingress import Upstream
 
 _PROBE_S, _PROBES_A_SECOND = 0.3, 500
@@ -32,23 +32,32 @@ _SILENT = 4
 _IN_USE_S, _DEADLINE_S = 10.0, 5.0
 #: Caddy's work for each request grows with the response. A larger pool is sampled anew for each query.
 _RECORDS_MAX = 64
+#: a sticky route needs the same instances in each response, as many as a DNS message holds.
+_STICKY_RECORDS_MAX = 900
+#: after a pool has been empty for so long, its requests no longer wait for an instance.
+_WAITING_S = 30.0
 
 
-def chosen(pool: Sequence[Upstream], silent: Mapping[str, int], *, canaries: bool) -> list[Upstream]:
-    """If no machine responds, the probes may be wrong, and all are tried. Pure."""
+def chosen(
+    pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, canaries: bool
+) -> list[Upstream]:
+    """If nothing responds, the probes may be wrong, and all are tried. Pure."""
     allowed = [each for each in pool if canaries or not each.is_canary]
-    alive = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
+    reachable = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
+    alive = [each for each in reachable if each not in ejected] or reachable
     return [each for each in alive if each.is_canary] or alive
 
 
 @lru_cache(8192)
-def _response(query: bytes, upstreams: tuple[Upstream, ...]) -> bytes:
-    """Both messages lack their id. The name of an instance is its address in hex. Raises: DNSException, ValueError."""
+def _response(query: bytes, upstreams: tuple[Upstream, ...], substitute: str) -> bytes:
+    """Both messages lack their id. `substitute`: the name for an empty pool. Raises: DNSException, ValueError."""
     response = dns.message.make_response(dns.message.from_wire(b"\0\0" + query))
     response.flags |= dns.flags.AA
     (question,) = response.question
     if question.rdtype == dns.rdatatype.SRV:
-        records = [f"0 0 {each.port} {ip_address(each.address).packed.hex()}.{ZONE}" for each in upstreams]
+        records = [f"0 0 {each.port} {host_name(each)}" for each in upstreams]
+        if substitute:
+            records.append(f"0 0 1 {substitute}")
     else:
         address = ip_address(bytes.fromhex(question.name.labels[0].decode()))
         is_asked = question.rdtype == (dns.rdatatype.A if address.version == 4 else dns.rdatatype.AAAA)
@@ -63,10 +72,28 @@ class Upstreams:
 
     def __init__(self) -> None:
         self.pools: Mapping[str, Sequence[Upstream]] = {}
+        self.sticky_pools: Collection[str] = ()
+        self.ejected: Collection[Upstream] = ()
+        #: whether Caddy can send a request's body after an attempt with the name `WAITING`.
+        self.keeps_bodies = False
+        self._empty_since_s: dict[str, float] = {}
         #: pool -> when Caddy has last asked for it.
         self._asked: dict[str, float] = {}
         #: address -> the probes since its last response.
         self._silent: dict[str, int] = {}
+
+    def set_pools(self, pools: Mapping[str, Sequence[Upstream]], now_s: float) -> None:
+        self.pools = pools
+        self._empty_since_s = {
+            name: self._empty_since_s.get(name, now_s)
+            for name, pool in pools.items()
+            if all(each.is_canary for each in pool)
+        }
+
+    def _substitute(self, name: str, now_s: float) -> str:
+        if now_s - self._empty_since_s.get(name, now_s) > _WAITING_S:
+            return DOWN
+        return WAITING if self.keeps_bodies else ""
 
     def asked_since(self, time_s: float) -> tuple[str, ...]:
         """The pools for which requests have arrived. Caddy's log has a request only when it has ended."""
@@ -81,9 +108,13 @@ class Upstreams:
             label = query[13 : 13 + query[12]].decode()
             if (name := label.removeprefix(CANARY)) in self.pools:
                 self._asked[name] = monotonic()
-            found = chosen(self.pools.get(name, ()), self._silent, canaries=name != label)
-            some = random.sample(found, _RECORDS_MAX) if len(found) > _RECORDS_MAX else found
-            response = query[:2] + _response(query[2:], tuple(some))
+            found = chosen(self.pools.get(name, ()), self._silent, self.ejected, canaries=name != label)
+            if name in self.sticky_pools:
+                found = found[:_STICKY_RECORDS_MAX]
+            elif len(found) > _RECORDS_MAX:
+                found = random.sample(found, _RECORDS_MAX)
+            substitute = "" if found else self._substitute(name, monotonic())
+            response = query[:2] + _response(query[2:], tuple(found), substitute)
             writer.write(len(response).to_bytes(2) + response)
         writer.close()
 

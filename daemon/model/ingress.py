@@ -7,6 +7,8 @@ from daemon.model.base import Wire
 from daemon.model.route import Route
 
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
+#: the name in the certificate for clients that name no route's host in their handshake, as many proxies do.
+DEFAULT_HOST = "ingress.encamp"
 
 
 class AcmeSettings(Wire, frozen=True, kw_only=True):
@@ -107,11 +109,12 @@ class Frontend(Wire, frozen=True, kw_only=True):
 
 
 class IngressConfig(Wire, frozen=True, kw_only=True):
-    """All whose change needs a reload of Caddy."""
+    """All that Caddy needs besides the instances."""
 
     frontends: tuple[Frontend, ...] = ()
     #: by host name.
     certificates: dict[str, KeyPair] = {}
+    default_certificate: KeyPair | None = None
     #: PEM, by certificate authority.
     roots: dict[str, str] = {}
     client: KeyPair | None = None
@@ -182,6 +185,8 @@ class IngressReport(Wire, frozen=True, kw_only=True):
 
     http_port: int = 80
     https_port: int = 443
+    #: the two ports that clients use; None: the node has version 0.4.
+    public_ports: tuple[int, int] | None = None
     #: of the configuration that Caddy has loaded.
     version: str = ""
     #: why it serves nothing, or an outdated configuration.
@@ -194,3 +199,5 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     rates: dict[str, float] | None = None
     #: by route.
     error_rates: dict[str, ErrorRate] = {}
+    #: by route: the addresses of the instances that get no requests, because they have long given no response.
+    hanging: dict[str, tuple[str, ...]] = {}

@@ -1,12 +1,14 @@
 """The `route` block of a service: which HTTP requests the ingress nodes send to it. Pure."""
 
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from daemon.model.base import NS_PER_S, Wire
 
 ROUTES_SINCE = 4
 #: the values of `tls` that are not the path of a variable.
 ACME, CLUSTER, NO_TLS = TLS_MODES = "acme", "cluster", "none"
+#: the values of `sticky`.
+BY_COOKIE, BY_ADDRESS = "cookie", "address"
 #: in an allocation with its own network, the port with this prefix accepts the ingress nodes for the port after it.
 PORT_PREFIX = "encamp-route-"
 #: the identity of the ingress nodes in the service mesh. No service can have an underscore in its name.
@@ -20,6 +22,8 @@ REQUEST_DRAIN_NS = 30 * NS_PER_S
 class Route(Wire, frozen=True, kw_only=True):
     """The requests for a host name, or for a path of it."""
 
+    newer: ClassVar[dict[str, int]] = {"sticky": 5, "redirect_http": 5}
+
     host: str = ""
     path: str = "/"
     strip_path: bool = False
@@ -29,6 +33,8 @@ class Route(Wire, frozen=True, kw_only=True):
     basic_auth: str = ""
     redirect_from: tuple[str, ...] = ()
     canary_percent: int = 0
+    sticky: str = ""
+    redirect_http: bool = True
 
     @property
     def id(self) -> str:

@@ -15,7 +15,7 @@ from typing import Generic, Protocol, TypeVar
 import encamp
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
-from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, STATUS, TABLE
+from daemon.proxy.table import LOCK, LOG, RELOAD, SOCKET, STATS, STATUS, TABLE
 from plugins.helpers.kinds import Helper, Upgrade
 from plugins.helpers.spawn import spawn_detached
 from plugins.helpers.watchdog import Watchdog, peer_pid
@@ -51,6 +51,8 @@ class DetachedProcess(Generic[T, R]):
         self._watchdog: Watchdog | None = None
         self._unsynced: T | None = None
         self._syncing: asyncio.Task[None] | None = None
+        #: whether it is known that no process of another version has the socket.
+        self._is_current = False
         #: whether the last table is on disk.
         self.is_stored = True
         #: set while no process is known to run.
@@ -100,15 +102,9 @@ class DetachedProcess(Generic[T, R]):
 
     async def load(self, table: T) -> R:
         """Let the process use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""
-        report = await self._load(table)
-        release = getattr(report, "release", "")
-        if table.is_needed and self._helper.upgrade is Upgrade.REPLACE and release != encamp.__version__:
-            log.info("replacing %s of version %s", self._noun, release)
-            await self.kill()
-            report = await self._load(table)
-        return report
-
-    async def _load(self, table: T) -> R:
+        if table.is_needed and self._helper.upgrade is Upgrade.REPLACE and not self._is_current:
+            await self._make_way()
+            self._is_current = True
         await self._try_store(table)
         try:
             with open(memfd_create("table"), "wb") as file:
@@ -120,6 +116,19 @@ class DetachedProcess(Generic[T, R]):
             raise OSError(
                 f"{self._noun} did not respond within {ANSWER_S:g} s; see {self._directory / LOG}"
             ) from None
+
+    async def _make_way(self) -> None:
+        """If the process has another version, let a new one start beside it, which will end it. Raises: OSError."""
+        try:
+            release = getattr(await self.status(), "release", "")
+        except (FileNotFoundError, ConnectionError):
+            return
+        if release != encamp.__version__:
+            log.info("replacing %s of version %s", self._noun, release)
+            for name in (LOCK, SOCKET):
+                (self._directory / name).unlink(missing_ok=True)
+            self._unwatch()
+            self.has_ended.set()
 
     async def kill(self) -> None:
         if self._pidfd is not None:

@@ -51,6 +51,7 @@ class NodeIngress:
         server: ServerPort,
         record: Callable[[Key, Bucket], None],
     ) -> None:
+        self._directory = directory
         self._settings = settings
         self._node = node
         self._server = server
@@ -60,7 +61,9 @@ class NodeIngress:
         self._given: Table | None = None
         self._caddy = self._table.settings.caddy
         self._changed = Signal()
-        self._report = IngressReport(http_port=settings.http_port, https_port=settings.https_port)
+        self._report = IngressReport(
+            http_port=settings.http_port, https_port=settings.https_port, public_ports=settings.public_ports
+        )
         #: by (namespace, job, route): the `Requests` since the agent has started.
         self.totals: dict[tuple[str, str, str], Bucket] = {}
         #: by route, with the instances that have had those requests.
@@ -144,12 +147,20 @@ class NodeIngress:
             self._caddy = program or self._caddy
             full = replace(table, settings=replace(self._settings, caddy=self._caddy))
             report, self._given = await process.load(full), table
+            if not table.is_needed:
+                await self._end_predecessors()
         if not table.is_needed:
             report = Report(version=table.config_version, problem=missing)
         problem = report.problem and (missing or report.problem)
         if table.is_needed and problem not in ("", self._report.problem):
             log.warning("%s", problem)
-        self._report = replace(self._report, version=report.version, problem=problem, errors=report.errors)
+        self._report = replace(
+            self._report,
+            version=report.version,
+            problem=problem,
+            errors=report.errors,
+            hanging=report.hanging,
+        )
 
     def _count(self, report: Report) -> None:
         if report.crash not in ("", self._report.problem):
@@ -220,7 +231,16 @@ class NodeIngress:
         }
         return {id_: rate for id_, rate in rates.items() if rate.requests}
 
+    async def _end_predecessors(self) -> None:
+        """After an upgrade, the ingress process ends them, unless it was killed."""
+        if self._directory.exists():
+            from daemon.ingress import handover
+
+            for process in await asyncio.to_thread(handover.other_processes, self._directory):
+                handover.kill(process)
+
     async def close(self, *, stop_serving: bool) -> None:
         if stop_serving:
             await self._process.kill()
+            await self._end_predecessors()
         self._process.close()

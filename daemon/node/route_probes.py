@@ -4,25 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import random
-import ssl
 from collections.abc import Callable
-from contextlib import aclosing, suppress
 
-import h11
-
-import encamp
-from daemon.aio.http_client import read_response
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.ingress.error_rates import QUICK_US
-from daemon.ingress.suspicion import INTERVAL_S, Suspicion, Symptom
+from daemon.ingress.probe import status_of
+from daemon.ingress.suspicion import Suspicion, Symptom
 from daemon.ingress.table import Report, Table
-from daemon.model.ingress import ErrorRate, Frontend, IngressConfig, Requests, Upstream
-from daemon.model.route import NO_TLS
-from plugins.tls import client_context, load_key_pair
+from daemon.model.ingress import ErrorRate, Frontend, Requests
 
 _INSTANCES_MAX, _ROUTES_MAX = 3, 100
-_HEADERS_MAX = 1 << 20
 _IDLE_S, _TICK_S = 3600.0, 1.0
 
 
@@ -134,46 +126,3 @@ def _symptom(route_id: str, report: Report, *, has_arrivals: bool) -> Symptom | 
     if has_arrivals and (not _ended(route_id, report) or requests.slowest_us >= QUICK_US):
         return Symptom.OPEN_REQUEST
     return None
-
-
-async def status_of(instance: Upstream, method: str, frontend: Frontend, config: IngressConfig) -> int | None:
-    """The status for the route's own path; None if there is no response in time."""
-    route = frontend.route
-    headers = {
-        "Host": route.host,
-        "User-Agent": f"encamp/{encamp.__version__} (route probe)",
-        "X-Forwarded-Proto": "http" if route.tls == NO_TLS else "https",
-        "Connection": "close",
-    }
-    with suppress(OSError, ValueError, h11.ProtocolError):
-        request = h11.Request(
-            method=method, target="/" if route.strip_path else route.path, headers=list(headers.items())
-        )
-        tls = _tls(frontend, config)
-        async with asyncio.timeout(INTERVAL_S):
-            reader, writer = await asyncio.open_connection(
-                instance.address,
-                instance.port,
-                ssl=tls,
-                server_hostname=frontend.transport.server_name if tls else None,
-            )
-            try:
-                connection = h11.Connection(h11.CLIENT)
-                writer.write(connection.send(request) + connection.send(h11.EndOfMessage()))
-                async with aclosing(read_response(connection, reader, bytes_max=_HEADERS_MAX)) as parts:
-                    async for part in parts:
-                        if not isinstance(part, bytes):
-                            return part.status_code
-            finally:
-                writer.close()
-    return None
-
-
-def _tls(frontend: Frontend, config: IngressConfig) -> ssl.SSLContext | None:
-    authority = frontend.transport.authority
-    if not authority:
-        return None
-    context = client_context(ca_pem=config.roots.get(authority, ""))
-    if config.client is not None:
-        load_key_pair(context, config.client.chain, config.client.key)
-    return context

@@ -7,7 +7,7 @@ from typing import NamedTuple
 class Upgrade(Enum):
     #: it ends with its agent or its parent, or when the next agent has taken over.
     ENDS = auto()
-    #: an agent of another version starts a new one.
+    #: an agent of another version starts a new one, which takes over and ends it.
     REPLACE = auto()
     #: it stays for as long as it understands the agent, because its connections would end with it.
     KEEP = auto()

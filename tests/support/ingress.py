@@ -41,11 +41,11 @@ def routed(
     return text.replace('"100ms"', f'"1s"\n{update}')
 
 
-def form_cluster(first, *others, role="server"):
-    """All become ingress nodes."""
+def form_cluster(first, *others, role="server", caddy=CADDY, settings=""):
+    """All become ingress nodes, with `settings` in their `ingress` block."""
     for each in (first, *others):
         bridge = f'bridge_network_name = "e{os.getpid()}{each.name}"'
-        each.add_settings(f'client {{\n{bridge}\ningress {{ caddy = "{CADDY}" }}\n}}')
+        each.add_settings(f'client {{\n{bridge}\ningress {{\ncaddy = "{caddy}"\n{settings}\n}}\n}}')
         words = ("init",) if each is first else ("join", first.token("-role", role, "-ingress"))
         assert "It is an ingress node" in each.set_up(*words)
 
@@ -95,6 +95,7 @@ class Browser(http.client.HTTPConnection):
         return seen | {
             "status": response.status,
             "location": response.getheader("Location"),
+            "cookie": response.getheader("Set-Cookie", "").partition(";")[0],
             "serial": serial,
         }
 

@@ -77,6 +77,7 @@ def route(found: RouteStatus, now_ns: int) -> Report:
         ("Service", found.service),
         ("Redirects To", found.redirect_to),
         ("Allow", ", ".join(found.route.allow)),
+        ("Sticky", found.route.sticky),
         ("Basic Auth", found.route.basic_auth),
     ]
     return [

@@ -9,7 +9,7 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.route import NO_TLS, TLS_MODES, Route
+from daemon.model.route import BY_ADDRESS, BY_COOKIE, NO_TLS, TLS_MODES, Route
 from daemon.model.service import Service
 
 _LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
@@ -132,6 +132,18 @@ def check_route(route: Route, report: Report) -> None:
         report.need(bool(_VARIABLE.fullmatch(route.basic_auth)), "basic_auth", message)
         if route.tls == NO_TLS:
             report.warn("basic_auth", 'with tls = "none", clients send their passwords unencrypted')
+        elif not route.redirect_http:
+            report.warn(
+                "basic_auth", "with redirect_http = false, clients can send their passwords unencrypted"
+            )
+    if route.sticky:
+        one_of(report, "sticky", route.sticky, (BY_COOKIE, BY_ADDRESS))
+    report.need(
+        not (route.sticky == BY_ADDRESS and route.canary_percent),
+        "sticky",
+        "canary_percent would send some requests of each address to another instance",
+        'use sticky = "cookie", or remove canary_percent',
+    )
     report.need(
         0 <= route.canary_percent <= 100, "canary_percent", "canary_percent must be between 0 and 100"
     )

@@ -389,6 +389,8 @@ ROUTE = job_block("route", Route, IN_PLACE,
     Key("basic_auth", "Require a password: the path of a variable whose items are users and passwords.", ALLOWED),
     Key("redirect_from", "Other host names, which redirect to `host`.", LIMITED),
     Key("canary_percent", "The share of the requests that canaries get until they are promoted.", ALLOWED),
+    Key("sticky", "Send a client's requests to the same instance, by a `cookie` or by its `address`.", ALLOWED),
+    Key("redirect_http", "Redirect HTTP to HTTPS. Otherwise both are served.", ALLOWED),
     match=("host", "path"),
 )
 SERVICE = job_block("service", Service, IN_PLACE,

@@ -92,7 +92,7 @@ class Checks:
             del self._states[check_id]
         for check_id, each in wanted.items():
             state = self._states.get(check_id)
-            if state is not None and state.spec.probe == each.probe:
+            if state is not None and state.spec.probe.has_target_of(each.probe):
                 state.spec = each
                 continue
             untried = Health.UNCHECKED if check_id in listed else Health.PENDING

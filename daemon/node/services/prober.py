@@ -12,6 +12,8 @@ import asyncio
 import threading
 from collections.abc import Callable, Collection, Coroutine, Mapping
 
+from msgspec.structs import replace
+
 from daemon.node.services import connections
 from daemon.node.services.probes import Probe, Result
 
@@ -23,6 +25,8 @@ RunScript = Callable[[Probe], Coroutine[None, None, Result]]
 _END_S = 5.0
 #: how often an eager check is tried, and for how long.
 _EAGER_EVERY_S, _EAGER_FOR_S = 0.7, 60.0
+#: what applications respond to a `Host` header that they do not know.
+_UNKNOWN_HOST = (400, 403, 404, 421)
 
 
 class Prober:
@@ -93,6 +97,11 @@ class Prober:
             is_early = now_s() + _EAGER_EVERY_S < min(due_s, eager_until_s)
             await asyncio.sleep(_EAGER_EVERY_S if is_early else due_s - now_s())
             result = await self._run(probe, run_script)
+            if probe.route_host and result.code in _UNKNOWN_HOST:
+                named = replace(probe, header=(*probe.header, ("Host", probe.route_host)), route_host="")
+                second = await self._run(named, run_script)
+                if second.code and second.code not in _UNKNOWN_HOST:
+                    probe, result = named, second
             if is_early and not result.good:
                 continue
             try:

@@ -33,11 +33,17 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     network: str = ""
     #: tried if `host` refuses the connection.
     fallback_host: str = ""
+    #: becomes the `Host` header if the service rejects its own address there.
+    route_host: str = ""
     #: redirects to another port are not followed.
     keeps_port: bool = False
     #: for a script: its task and its unexpanded command line, which is empty for the health check of its image.
     task: str = ""
     argv: tuple[str, ...] = ()
+
+    def has_target_of(self, other: Probe) -> bool:
+        """Whether the results of the other hold for this one. They outlast a change of the route."""
+        return msgspec.structs.replace(self, route_host=other.route_host) == other
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):

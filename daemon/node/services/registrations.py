@@ -217,6 +217,8 @@ def _checks(
                 port=number,
                 network=placed.network.namespace,
             )
+        if check.type == "http" and service.routes and "host" not in map(str.lower, check.header):
+            probe = replace(probe, route_host=service.routes[0].host)
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
             # expanded when it runs: only the task's driver knows which paths the task sees

@@ -27,7 +27,8 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.server.ingress.routes import CLIENT_ID, RouteController
+from daemon.server.ingress.renewal_info import RenewalInfo
+from daemon.server.ingress.routes import CLIENT_ID, DEFAULT_ID, RouteController
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut
 from plugins.loops import keep_running
 
@@ -89,6 +90,8 @@ class CertificateController(Controller):
             "orders", on_failure=lambda host, error: self.log.error("%s", host, exc_info=error)
         )
         self._busy: set[str] = set()
+        self._renewal_info = RenewalInfo()
+        self._is_asking = False
         routes.on_config = self.wake
 
     async def run(self) -> None:
@@ -102,6 +105,8 @@ class CertificateController(Controller):
         own = {
             f"{CLUSTER}/{host}": AUTHORITY for host, each in served.items() if each.source in ("", CLUSTER)
         }
+        if served:
+            own[DEFAULT_ID] = AUTHORITY
         if any(each.transport.authority == MESH for each in self._routes.config.frontends):
             own[CLIENT_ID] = MESH
         roots = {
@@ -126,8 +131,13 @@ class CertificateController(Controller):
             await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
             return 0
         if acme is not None and not self._context.state.volumes.writer.is_rehearsal:
+            known = filter(None, map(rows.get, sorted(ordered)))
+            issued_rows = [row for row in known if row.issuer == acme.directory]
+            if not self._is_asking and (asked := self._renewal_info.due(issued_rows, now_ns)):
+                self._is_asking = True
+                self._scope.spawn(self._ask_for_renewal_info(asked, acme), "renewal information")
             for at_ns, id_ in sorted(
-                (due_ns(rows.get(id_), acme.directory), id_) for id_ in ordered - self._busy
+                (self._order_ns(rows.get(id_), acme), id_) for id_ in ordered - self._busy
             ):
                 if at_ns > now_ns:
                     return min(_RECHECK_S, (at_ns - now_ns) / NS_PER_S)
@@ -136,6 +146,24 @@ class CertificateController(Controller):
                 self._busy.add(id_)
                 self._scope.spawn(self._attempt(id_, acme), id_)
         return _RECHECK_S if rows else None
+
+    def _order_ns(self, row: HostCertificate | None, acme: AcmeSettings) -> int:
+        usual_ns = due_ns(row, acme.directory)
+        if row is None:
+            return usual_ns
+        return min(usual_ns, max(row.attempts.next_ns, self._renewal_info.renew_ns(row)))
+
+    async def _ask_for_renewal_info(self, rows: list[HostCertificate], acme: AcmeSettings) -> None:
+        try:
+            chains = {row.id: row.chain for row in rows}
+            request = {"step": "renewal_info", "account_key": self._account_key(), "chains": chains}
+            result = await self._ask(asdict(acme) | request)
+        finally:
+            self._is_asking = False
+        if problem := result.get("problem"):
+            self.log.warning("cannot ask the authority when to renew certificates: %s", problem)
+        self._renewal_info.note(rows, result.get("renewals", {}), self._context.clock.wall_ns())
+        self.wake()
 
     def _is_served(self) -> bool:
         """Whether all working ingress nodes have loaded the response to challenges."""

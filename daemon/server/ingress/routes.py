@@ -24,6 +24,7 @@ from daemon.model.base import encode
 from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import InvalidInput
 from daemon.model.ingress import (
+    DEFAULT_HOST,
     Frontend,
     IngressConfig,
     IngressReport,
@@ -45,6 +46,7 @@ from daemon.state.changes import Changes
 from plugins.loops import keep_running
 
 CLIENT_ID = f"{MESH}/"
+DEFAULT_ID = f"{CLUSTER}/{DEFAULT_HOST}"
 #: a node that is so much later than it has announced counts as silent.
 _LATE_S = 10.0
 _SETTINGS = frozenset(("ingress", "policies", "authorities", "keys"))
@@ -219,6 +221,7 @@ class RouteController(Controller):
         return IngressConfig(
             frontends=tuple(frontends),
             certificates={host: each.pair for host, each in self.served.items() if each.pair is not None},
+            default_certificate=self._stored(DEFAULT_ID)[0] if self.served else None,
             roots=roots,
             client=self._stored(CLIENT_ID)[0] if MESH in roots else None,
             thumbprint=state.routes.settings.thumbprint,

@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
 from daemon.health.job_health import Assessment
-from daemon.model.addresses import is_loopback
+from daemon.model.addresses import host_port, is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
-from daemon.model.ingress import HostCertificate, IngressReport
+from daemon.model.ingress import CHALLENGE_PATH, HostCertificate, IngressReport
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
@@ -65,6 +65,7 @@ class Status:
         self._now_ns = now_ns
         known = routes.nodes()
         self.nodes = sorted((self._node(*each) for each in known), key=lambda each: each.name)
+        self._public_ports = {node.id: report.public_ports for node, report in known if report}
         self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
 
     @property
@@ -132,6 +133,8 @@ class Status:
         fatal += filter(None, [self._routes.problems.get(route.id)])
         problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
         problems += self._unreachable(backend)
+        problems += self._hanging(backend)
+        problems += self._without_effect(route)
         reports = [report for _, report in self._reports]
         failure = self._routes.failure_of(backend, reports) if instances else None
         if failure is not None:
@@ -146,12 +149,9 @@ class Status:
                 not certificate.problem and certificate.source != self._routes.served[route.host].wanted
             )
             is_pending |= is_awaited or not certificate.source
-        ports = (each.https_port if certificate else each.http_port for each in working or nodes)
-        scheme, usual = ("https", 443) if certificate else ("http", 80)
-        port = min(filter(None, ports), default=usual)
         return RouteStatus(
             id=route.id,
-            url=f"{scheme}://{route.host}{'' if port == usual else f':{port}'}{route.path}",
+            url=self._url(route, working or nodes),
             status="unavailable"
             if is_down
             else "pending"
@@ -175,6 +175,41 @@ class Status:
                 f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
             ),
         )
+
+    def _url(self, route: Route, nodes: list[IngressNode]) -> str:
+        scheme, usual = ("http", 80) if route.tls == NO_TLS else ("https", 443)
+        ports = []
+        for node in nodes:
+            http_port, https_port = self._public_ports.get(node.id) or (node.http_port, node.https_port)
+            ports.append(http_port if route.tls == NO_TLS else https_port)
+        port = min(filter(None, ports), default=usual)
+        authority = route.host if port == usual else f"{route.host}:{port}"
+        return f"{scheme}://{authority}{route.path}"
+
+    def _without_effect(self, route: Route) -> Iterator[str]:
+        if route.sticky or not route.redirect_http:
+            for name, report in self._reports:
+                if report.public_ports is None:
+                    yield f"ingress node {name} ignores sticky and redirect_http; upgrade it"
+        if f"{route.path}/" == CHALLENGE_PATH and self._view.settings.acme is not None:
+            others = (backend.claim.route for backend in self._routes.backends.values())
+            if any(other.host == route.host and other.tls == ACME for other in others):
+                yield f'it gets no challenges, because a route of {route.host} has tls = "acme"; choose another tls'
+
+    def _hanging(self, backend: Backend) -> list[str]:
+        claim = backend.claim
+        reported = {
+            address for _, report in self._reports for address in report.hanging.get(claim.route.id, ())
+        }
+        if reported:
+            reported &= {host_port(instance.address, instance.port) for instance in backend.upstreams}
+        if not reported:
+            return []
+        return [
+            f"{len(reported)} of {len(backend.upstreams)} instances pass their checks but respond to no request "
+            f"({', '.join(sorted(reported)[:3])}); run `encamp job restart {shlex.quote(claim.job_id)}`, and add an "
+            "HTTP check with check_restart"
+        ]
 
     def of_job(self, job: Job) -> Iterator[tuple[str, RouteStatus]]:
         """The job's routes, each with the name of its group."""
@@ -230,6 +265,8 @@ class Status:
             yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
         for text in self._unreachable(backend):
             yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
+        for text in self._hanging(backend):
+            yield _alert(claim, f"{id_}/hanging", f"route {id_}: {text}", is_critical=False)
         if problem := self._unavailability(backend, health, is_unserved=is_unserved):
             yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
         if _instances(backend) and (

@@ -124,6 +124,10 @@ client {
     address = "10.0.0.1"
     http_port = 81
     https_port = 444
+    public_http_port = 80
+    public_https_port = 443
+    trusted_proxies = ["10.0.0.2"]
+    proxy_protocol = ["fd00::/64"]
     caddy = "/opt/caddy"
     uid = 900
   }

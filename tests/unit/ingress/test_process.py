@@ -3,14 +3,16 @@
 import asyncio
 import json
 import random
+import time
 from types import SimpleNamespace
 
 import dns.message
 import pytest
 
 from daemon.ingress.access_log import AccessLog
+from daemon.ingress.certificates import CertificateServer
 from daemon.ingress.upstreams import Upstreams, chosen
-from daemon.model.ingress import Requests, Upstream
+from daemon.model.ingress import IngressConfig, KeyPair, Requests, Upstream
 from tests.support.banks import bank
 
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
@@ -26,9 +28,9 @@ def line(route="a.com", status=200, error="", headers_ms="1.5", **fields):
     return json.dumps(found | {"msg": "handled request"} | fields).encode() + b"\n"
 
 
-async def respond(wire, **pools):
+async def respond(wire, age_s=0, **pools):
     upstreams, reader, sent = Upstreams(), asyncio.StreamReader(), []
-    upstreams.pools = pools
+    upstreams.set_pools(pools, time.monotonic() - age_s)
     reader.feed_data(len(wire).to_bytes(2) + wire)
     await upstreams.serve(reader, SimpleNamespace(write=sent.append, close=lambda: None))
     return [record for each in sent for rrset in dns.message.from_wire(each[2:]).answer for record in rrset]
@@ -83,6 +85,20 @@ async def test_damaged_input_is_survived(seed):
         assert len(await respond(damaged(dns.message.make_query("p.x", "SRV", id=1).to_wire()), p=[A])) <= 1
         log.feed(damaged(line()) + b"\n" + line(), 0)
         assert log.take()[0]["a.com"].total in (1, 2)
+
+    server = CertificateServer()
+    server.config = IngressConfig(certificates={"a.com": KeyPair(chain="chain", key="KEY")})
+    good = f"GET /{server.secret}?a=b&server_name=A.com&c=d HTTP/1.1\r\n\r\n".encode()
+    assert server.response(good).endswith(b"chainKEY")
+    for _ in range(100):
+        request = damaged(good)
+        assert b"KEY" not in server.response(request) or server.secret.encode() in request
+
+
+async def test_a_pool_that_stays_empty_has_a_record_that_caddy_can_cache():
+    query = dns.message.make_query("p.x", "SRV").to_wire()
+    (record,) = await respond(query, age_s=31, p=[CANARY])
+    assert str(record.target) == "down.route.encamp."
 
 
 @pytest.mark.parametrize(

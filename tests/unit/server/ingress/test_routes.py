@@ -54,12 +54,13 @@ class Cluster(Kit):
             replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=1e6)), acme=self.authority
         )
         self.orders, self.refusals = 0, {}
+        self.lifetime_s = 900
 
     async def authority(self, asked):
         self.orders += asked["step"] == "order"
         if asked["step"] != "order" or "order" in self.refusals:
             return self.refusals.get(asked["step"], {"thumbprint": "print"})
-        common = {"serial": b"1", "now_ns": time_ns(), "ttl_ns": 900 * 10**9}
+        common = {"serial": b"1", "now_ns": time_ns(), "ttl_ns": self.lifetime_s * 10**9}
         root = signing.new_root(signing.Names("root"), seed=os.urandom(31), **common)
         key = forms.load_pem_private_key(asked["key"].encode(), None).public_key()
         public = key.public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo).decode()
@@ -144,6 +145,7 @@ async def test_bad_routes_are_refused(kit):
         "protocol": ("ftp",),
         "basic_auth": ("ann:secret",),
         "canary_percent": (-1, 101),
+        "sticky": ("true", "{env.X}"),
     }.items():
         for value in values:
             with pytest.raises(InvalidInput, match="route"):
@@ -281,6 +283,37 @@ async def test_orders_wait_for_dns_back_off_and_renew(kit):
     assert kit.orders == 8
     await kit.do(api.ROUTE_RETRY, host=HOST, replace=True)
     assert (await kit.route()).certificate.source == "acme" and kit.orders == 9
+
+
+@pytest.mark.thorough
+async def test_a_certificate_is_renewed_early_if_the_authority_asks_for_it(kit):
+    kit.lifetime_s = 90 * 86400
+    kit.refusals = {"renewal_info": {"problem": "it is down"}}
+    await kit.run(job())
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    first = (await kit.route(3700)).certificate
+    assert (first.problem, kit.orders) == ("", 1)
+    kit.refusals = {"renewal_info": {"renewals": {f"acme/{HOST}": {"renew_s": 1, "ask_s": 1}}}}
+    assert (await kit.route(3700)).certificate.expires > first.expires
+    assert kit.orders == 2
+
+
+async def test_a_hanging_instance_is_an_alert_until_it_is_gone(kit):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    ((instance,),) = (await kit.watch()).pools.values()
+    for port, expected in ((instance.port, [f"route/{HOST}/hanging"]), (1, [])):
+        await kit.watch(report=IngressReport(hanging={HOST: (f"{instance.address}:{port}",)}))
+        assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == expected
+
+
+async def test_keys_without_effect_are_problems_of_the_route(kit):
+    await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
+    await kit.run(job(path="/.well-known/acme-challenge", sticky="cookie"))
+    problems = " ".join((await kit.route(30)).problems)
+    assert "gets no challenges" in problems
+    assert "ignores sticky" in problems
 
 
 async def test_a_rehearsal_orders_no_certificate(kit):

@@ -1,0 +1,154 @@
+"""Caddy's configuration for choosing an instance, and for sending it a request. Pure.
+
+Theory: Caddy does not cache a DNS response without records, and looks up under one lock for all routes. So an empty
+pool has a record too, with the name `WAITING` or `DOWN`. For those, a header gets a value that cannot be sent. The
+attempt then fails without any connection, and the rules for retries decide whether the request waits.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator
+from ipaddress import ip_address
+
+from daemon.ingress import proxies
+from daemon.ingress.site import PROXIES, STREAMS, Json, Site
+from daemon.model.ingress import Frontend, IngressConfig, Transport, Upstream
+from daemon.model.route import BY_ADDRESS, BY_COOKIE, Route
+
+#: in Caddy's working directory.
+CLIENT_FILE = "client.pem"
+ZONE = "route.encamp."
+#: the prefix of the name of a pool's canaries.
+CANARY = "canary-"
+#: the names in the record of a pool that has just become empty, and of one that has been so for long.
+WAITING, DOWN = f"waiting.{ZONE}", f"down.{ZONE}"
+
+_CHOSEN = "{http.reverse_proxy.upstream.host}"
+_INVALID = "{encamp.invalid}"
+#: a handler that comes before all routes.
+STOP_WITHOUT_INSTANCE: Json = {
+    "handler": "map",
+    "source": _CHOSEN,
+    "destinations": [_INVALID],
+    "mappings": [{"input": name, "outputs": ["\n"]} for name in (WAITING, DOWN)],
+    "defaults": [""],
+}
+HAS_NO_INSTANCE: Json = {"vars": {_CHOSEN: [WAITING, DOWN]}}
+#: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
+#: would repeat a GET that crashes the application 50 times.
+_RETRIED = [
+    {"not": [{"vars_regexp": {"{http.reverse_proxy.upstream.hostport}": {"pattern": r":\d+$"}}}]},
+    {"vars": {_CHOSEN: [WAITING]}},
+    {
+        "method": ["GET"],
+        "not": [HAS_NO_INSTANCE],
+        "vars_regexp": {"{http.request.duration_ms}": {"pattern": r"^[12]?\d?\d(\.|$)"}},
+    },
+]
+#: Caddy has no setting for never closing the WebSockets of a replaced configuration.
+_STREAM_LIFETIME = "8760h"
+
+
+def host_name(instance: Upstream) -> str:
+    """An SRV record cannot hold an address, so the name is the address in hex."""
+    return f"{ip_address(instance.address).packed.hex()}.{ZONE}"
+
+
+def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[tuple[Json, Json]]:
+    """Matchers, each with the handler for its requests. The last one matches all."""
+    route = frontend.route
+    if route.canary_percent:
+        canaries = _handler(frontend, CANARY, config, site)
+        # the id of a request is random
+        drawn: Json = {"expression": f'{{http.request.uuid}} < "{0xFFFF * route.canary_percent // 100:04x}g"'}
+        if route.sticky == BY_COOKIE:
+            yield _has_cookie(_cookie(route, CANARY)), canaries
+            drawn["not"] = [_has_cookie(_cookie(route, ""))]
+        yield drawn, canaries
+    yield {}, _handler(frontend, "", config, site)
+
+
+def _cookie(route: Route, subset: str) -> str:
+    """Each route has its own, because Caddy sets it for all paths of the host."""
+    return f"encamp-{subset}{hashlib.sha256(route.id.encode()).hexdigest()[:8]}"
+
+
+def _has_cookie(name: str) -> Json:
+    return {"header": {"Cookie": [f"*{name}=*"]}}
+
+
+def _policy(frontend: Frontend, subset: str, site: Site) -> Json:
+    route = frontend.route
+    least_busy = {"policy": "least_conn"}
+    if route.sticky == BY_ADDRESS:
+        return {"policy": "client_ip_hash" if site.has(STREAMS) else "ip_hash"}
+    if route.sticky == BY_COOKIE:
+        policy: Json = {"policy": "cookie", "name": _cookie(route, subset), "secret": frontend.pool}
+        if site.has(STREAMS):
+            policy["fallback"] = least_busy
+        return policy
+    return least_busy
+
+
+def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site) -> Json:
+    """`subset`: `CANARY` or ""."""
+    route = frontend.route
+    headers = proxies.request_headers(route.path if route.strips_prefix else "", site)
+    headers["set"]["X-Real-Ip"][0] += _INVALID
+    handler = {
+        "handler": "reverse_proxy",
+        "dynamic_upstreams": {
+            "source": "srv",
+            "name": f"{subset}{frontend.pool}.{ZONE}",
+            "refresh": "250ms",
+            "resolver": _resolver(site),
+        },
+        "transport": _transport(frontend.transport, config, site),
+        "load_balancing": {
+            "selection_policy": _policy(frontend, subset, site),
+            "try_duration": "5s",
+            "try_interval": "100ms",
+            "retry_match": _RETRIED,
+        },
+        "headers": {"request": headers},
+    }
+    if site.has(STREAMS):
+        handler["stream_close_delay"] = _STREAM_LIFETIME
+    return handler
+
+
+def _resolver(site: Site) -> Json:
+    # over TCP, no response is truncated
+    return {"addresses": [f"tcp/127.0.0.1:{site.dns_port}"]}
+
+
+def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:
+    found: Json = {
+        "protocol": "http",
+        "resolver": _resolver(site),
+        "dial_timeout": "1500ms",
+        "compression": False,
+        # shorter than that of any common server: a POST fails if it meets the end of an idle connection
+        "keep_alive": {"idle_timeout": "1500ms", "max_idle_conns_per_host": 1024},
+        "versions": ["1.1"],
+    }
+    if transport.is_http2:
+        found["versions"] = ["2"] if transport.authority else ["h2c", "2"]
+    if transport.authority:
+        found["tls"] = _tls(transport, config, site)
+    return found
+
+
+def _tls(transport: Transport, config: IngressConfig, site: Site) -> Json:
+    blocks = re.findall(r"BEGIN CERTIFICATE-+([^-]+)", config.roots[transport.authority])
+    roots = ["".join(block.split()) for block in blocks]
+    tls: Json = {"server_name": transport.server_name, "handshake_timeout": "10s"}
+    if site.has(PROXIES):
+        tls["ca"] = {"provider": "inline", "trusted_ca_certs": roots}
+    else:
+        tls["root_ca_pool"] = roots
+    if config.client is not None:
+        tls |= {"client_certificate_file": CLIENT_FILE, "client_certificate_key_file": CLIENT_FILE}
+    return tls

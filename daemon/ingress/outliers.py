@@ -1,0 +1,124 @@
+"""Finds the instances that accept connections but do not respond, so that they get no requests.
+
+Theory: an open request may be a long poll, and an abandoned one a slow page. So either only starts a probe. The
+instance is ejected if that probe gets no response while another instance responds to the same one. Any response ends
+the ejection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Collection, Iterable
+from functools import lru_cache
+
+from daemon.aio.futures import first
+from daemon.aio.scope import Scope
+from daemon.ingress.forwarding import host_name
+from daemon.ingress.table import Table
+from daemon.model.addresses import host_port
+from daemon.model.ingress import Frontend, IngressConfig, Upstream
+
+Probe = Callable[[Upstream, Frontend, IngressConfig], Awaitable[bool]]
+
+TICK_S = 0.5
+#: how long a probe may take. The clients of a sticky route lose their sessions with their instance.
+_PATIENCE_S, _STICKY_PATIENCE_S = 1.0, 10.0
+#: an instance with only long requests, such as WebSockets, is probed this often.
+_REPEAT_S = 10.0
+#: a shorter ejection is no fault: an instance with one worker is silent during each slow request.
+_REPORTED_S = 30.0
+_PEERS_MAX, _EXAMINED_MAX = 3, 100
+
+
+@lru_cache(8192)
+def _name(instance: Upstream) -> str:
+    """What Caddy calls it."""
+    return f"{host_name(instance)}:{instance.port}"
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
+class Outliers:
+    """The probes run in `scope`."""
+
+    def __init__(self, scope: Scope, table: Callable[[], Table], probe: Probe) -> None:
+        self._scope = scope
+        self._table = table
+        self._probe = probe
+        #: instance -> since when.
+        self.ejected: dict[Upstream, float] = {}
+        self._examined: dict[str, asyncio.Task[None]] = {}
+        self._cleared_s: dict[str, float] = {}
+        self._was_silent: set[str] = set()
+
+    def observe(
+        self,
+        frontends: Iterable[Frontend],
+        *,
+        busy: set[str],
+        responded: set[str],
+        abandoned: Collection[str],
+    ) -> None:
+        """Called at each tick with the routes that are in use. `busy`: the instances that have open requests."""
+        for name in responded & self._examined.keys():
+            self._examined[name].cancel()
+        self._examined = {name: task for name, task in self._examined.items() if not task.done()}
+        recent_s = _now_s() - _REPEAT_S
+        self._cleared_s = {
+            name: at_s for name, at_s in self._cleared_s.items() if at_s > recent_s and name not in responded
+        }
+        silent = busy - responded
+        waited_for = (silent & self._was_silent) - self._cleared_s.keys()
+        self._was_silent = silent
+        suspects = waited_for.union(abandoned) - responded
+        if not suspects:
+            return
+        for frontend in frontends:
+            for instance in self._pool(frontend):
+                name = _name(instance)
+                if name in suspects and name not in self._examined and len(self._examined) < _EXAMINED_MAX:
+                    self._examined[name] = self._scope.spawn(self._examine(instance, frontend), "probe")
+
+    def hanging(self) -> dict[str, tuple[str, ...]]:
+        """By route: the addresses of the instances that have long been ejected."""
+        lasting = {instance for instance, at_s in self.ejected.items() if at_s < _now_s() - _REPORTED_S}
+        found = {}
+        for frontend in self._table().config.frontends:
+            if lasting and (own := sorted(lasting.intersection(self._pool(frontend)))):
+                found[frontend.route.id] = tuple(host_port(each.address, each.port) for each in own)
+        return found
+
+    def _pool(self, frontend: Frontend) -> tuple[Upstream, ...]:
+        return self._table().pools.get(frontend.pool, ())
+
+    async def _responds(self, instance: Upstream, frontend: Frontend) -> bool:
+        return await self._probe(instance, frontend, self._table().config)
+
+    async def _examine(self, instance: Upstream, frontend: Frontend) -> None:
+        try:
+            await first(self._await_response(instance, frontend), self._eject_later(instance, frontend))
+            self._cleared_s[_name(instance)] = _now_s()
+        finally:
+            self.ejected.pop(instance, None)
+
+    async def _await_response(self, instance: Upstream, frontend: Frontend) -> None:
+        while not await self._responds(instance, frontend):  # noqa: ASYNC110 - repeats the probe
+            await asyncio.sleep(_PATIENCE_S)
+
+    async def _eject_later(self, instance: Upstream, frontend: Frontend) -> None:
+        """Returns if no other instance responds either, or when this one has left its pool."""
+        await asyncio.sleep(_STICKY_PATIENCE_S if frontend.route.sticky else _PATIENCE_S)
+        peers = [peer for peer in self._pool(frontend) if peer != instance and peer not in self.ejected]
+        random.shuffle(peers)
+        peers.sort(key=lambda peer: _name(peer) in self._examined)
+        for peer in peers[:_PEERS_MAX]:
+            if await self._responds(peer, frontend):
+                self.ejected[instance] = _now_s()
+                break
+        else:
+            return
+        while instance in self._pool(frontend):  # noqa: ASYNC110 - the table has no event
+            await asyncio.sleep(TICK_S)

@@ -1,0 +1,54 @@
+"""What differs between ingress nodes: their settings, and what their version of Caddy can do. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, NamedTuple
+
+from daemon.config.settings import IngressNodeSettings
+
+Json = dict[str, Any]
+Version = tuple[int, int, int]
+
+OLDEST: Version = (2, 6, 0)
+#: full duplex, WebSockets that outlive a reload, and more policies for choosing an instance.
+STREAMS: Version = (2, 7, 0)
+#: reads X-Forwarded-For from its end, which a client cannot forge.
+PROXIES: Version = (2, 8, 0)
+#: shares a fetched certificate between concurrent handshakes, and keeps a request's body after a failed attempt.
+DYNAMIC: Version = (2, 11, 2)
+
+
+class Site(NamedTuple):
+    """One ingress node. `dns_port` and `certificates_url` are those of its ingress process."""
+
+    settings: IngressNodeSettings
+    dns_port: int
+    certificates_url: str
+    version: Version = OLDEST
+
+    def has(self, feature: Version) -> bool:
+        return self.version >= feature
+
+    def older(self) -> Site:
+        """For a Caddy that has refused an option of the version that it was taken for."""
+        version = max(each for each in (OLDEST, STREAMS, PROXIES) if each < self.version)
+        return self._replace(version=version)
+
+    @property
+    def problem(self) -> str:
+        """Names a setting that this Caddy cannot follow."""
+        for key in ("trusted_proxies", "proxy_protocol"):
+            if getattr(self.settings, key) and not self.has(PROXIES):
+                major, minor, _ = self.version
+                return (
+                    f"client.ingress.{key} needs Caddy 2.8 or newer, but {self.settings.caddy} is {major}.{minor}; "
+                    "install a newer one, and name it in client.ingress.caddy"
+                )
+        return ""
+
+
+def version_in(output: str) -> Version:
+    """Reads the output of `caddy version`. Some builds do not know theirs."""
+    found = re.match(r"v?(2)\.(\d+)\.(\d+)", output)
+    return (int(found[1]), int(found[2]), int(found[3])) if found else PROXIES

@@ -1,0 +1,181 @@
+"""How requests reach instances, with the installer's Caddy and with the distribution's."""
+
+import json
+import signal
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import psutil
+import pytest
+from websockets.sync.client import connect
+
+from tests.interop.conftest import installed
+from tests.released import sources
+from tests.support.harness import wait_for
+from tests.support.ingress import APP, Browser, Load, Pebble, certificate, form_cluster, routed
+from tests.support.members import machines
+
+__all__ = ["machines"]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+PLAIN = 'tls = "none"\n'
+
+
+@pytest.fixture(params=["installer", "distribution"])
+def caddy(request):
+    return installed("caddy") if request.param == "installer" else "caddy"
+
+
+def run(node, text, **more):
+    return node.as_root("job", "run", "-", stdin=text, **more)
+
+
+def process_of(alloc_id):
+    found = psutil.process_iter(["environ"])
+    return next(each for each in found if (each.info["environ"] or {}).get("NOMAD_ALLOC_ID") == alloc_id)
+
+
+def test_a_connection_outlasts_a_renewal_and_no_request_is_lost_after_a_refusal(machines):
+    node, *_, desk = machines
+    form_cluster(node, caddy=installed("caddy"))
+
+    def renew():
+        root, chain, key = certificate("shop.example.com")
+        node.as_root("var", "put", "-force", "nomad/jobs/shop", f"certificate={chain}", f"key={key}")
+        return root
+
+    root = renew()
+    run(node, routed(route='tls = "nomad/jobs/shop"\npath = "/a"', bridge=True))
+    with closing(Browser(desk, node, ca=root)) as browser, closing(Browser(desk, node)) as plain:
+        for _ in range(3):
+            for client, path, status in ((browser, "/b", 404), (browser, "/a/..", 400), (plain, "/a", 308)):
+                assert client.ask(path, b"x" * 100)["status"] == status
+                assert client.ask(path)["status"] == status
+        Browser(desk, node, ca=renew()).wait(200, "/a")
+        assert browser.ask("/a", b"order")["status"] == 200
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("bridge", [False, True])
+def test_a_hanging_instance_costs_few_requests_and_is_reported(machines, caddy, bridge):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    run(node, routed(route=PLAIN, count=2, bridge=bridge))
+    victim = Browser(desk, node).wait()["alloc"]
+    with ExitStack() as stack:
+        process_of(victim).send_signal(signal.SIGSTOP)
+        loads = [stack.enter_context(Load(Browser(desk, node, timeout=limit_s))) for limit_s in (0.5, 3)]
+        for load in loads:
+            load.next(400)
+    for load in loads:
+        print(len(load.failed), "of", len(load.seen), "failed")
+        assert len(load.failed) < 0.03 * len(load.seen)
+    wait_for("the alert", lambda: "shop.example.com/hanging" in node.as_root("alerts", code=None), 90)
+    process_of(victim).send_signal(signal.SIGCONT)
+    wait_for("its return", lambda: Browser(desk, node).once().get("alloc") == victim, 30)
+
+
+@pytest.mark.long
+def test_requests_wait_for_an_instance_only_at_the_beginning_of_an_outage(machines, caddy):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    run(node, routed(route=PLAIN, bridge=True))
+    browser = Browser(desk, node)
+    node.as_root("job", "scale", "shop", "0")
+    browser.wait(503)
+
+    def seconds_until_refusal():
+        began_s = time.monotonic()
+        assert browser.once("/", b"order")["status"] == 503
+        return time.monotonic() - began_s
+
+    assert seconds_until_refusal() > 4
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(node.as_root, "job", "scale", "shop", "1")
+        while (seen := browser.once("/", b"order"))["status"] == 503:
+            pass
+    assert (seen["status"], seen["size"]) == (200, 5)
+    node.as_root("job", "scale", "shop", "0")
+    browser.wait(503)
+    wait_for("a refusal at once", lambda: seconds_until_refusal() < 0.2, 60)
+    assert "no upstreams available" in node.as_root("route", "status", browser.host, code=None)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("sticky", "instances"), [("cookie", 2), ("address", 1)])
+def test_socket_io_works_with_two_instances(machines, caddy, sticky, instances):
+    node = machines[0]
+    form_cluster(node, caddy=caddy)
+    app = str(Path(APP).with_name("socketio_app.py"))
+    job = routed(route=f'{PLAIN}sticky = "{sticky}"', host="localhost", count=2, bridge=True, app=app)
+    run(node, job.replace(sys.executable, "/usr/bin/python3"))
+    responders = node.shell("/usr/bin/python3", "-P", app, "http://localhost").split()
+    assert (len(responders), len(set(responders))) == (20, instances)
+
+
+@pytest.mark.long
+def test_a_sticky_client_keeps_its_version_beside_a_canary(machines, caddy):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    route = f'{PLAIN}sticky = "cookie"\ncanary_percent = 50'
+    for version in "12":
+        run(node, routed(route=route, count=2, version=version, update="canary = 1"))
+    browser = Browser(desk, node)
+    sessions = [browser.once() for _ in range(60)]
+    assert {session["version"] for session in sessions} == {"1", "2"}
+    for session in sessions:
+        assert browser.once(Cookie=session["cookie"])["alloc"] == session["alloc"]
+
+
+@pytest.mark.long
+def test_a_service_gets_the_challenges_for_its_own_certificate(machines, caddy):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    node.as_root("ingress", "acme", *Pebble(desk, 3600).options, "-accept-terms")
+    run(node, routed(count=0), code=None)
+    run(node, routed("mail", PLAIN + 'path = "/.well-known/acme-challenge"'))
+    path = "/.well-known/acme-challenge/token"
+    assert Browser(desk, node, "mail.example.com").once(path)["path"] == path
+    ca = node.as_root("ingress", "ca")
+    for browser in (Browser(desk, node), Browser(desk, node, ca=ca)):
+        assert browser.once(path)["text"].startswith(b"token.")
+    assert Browser(desk, node, "ingress.encamp", ca).once("/.encamp/health")["status"] == 200
+    assert desk.shell("curl", "-sk", "--noproxy", "*", f"https://{node.ip}/.encamp/health") == "ok\n"
+
+
+@pytest.mark.long
+def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_path):
+    node, *_, desk = machines
+    released = sources.unpack(tmp_path, 4)
+    if released is None:
+        pytest.skip("needs the history of the repository")
+    current = node.env
+    node.env = current | {"PYTHONPATH": str(released)}
+    form_cluster(node, caddy=installed("caddy"))
+    run(node, routed(route=PLAIN))
+    upload, chat, browser = (Browser(desk, node) for _ in range(3))
+    assert browser.wait()["status"] == 200
+    by_address = Browser(desk, node, node.ip)
+    assert by_address.once("/.encamp/health")["status"] == 404
+    home = f"{node.dir}/data/client/ingress/caddy"
+    (old,) = (each for each in psutil.process_iter(["cwd"]) if each.info["cwd"] == home)
+    upload.request("POST", "/", b"a" * 9000, {"Content-Length": "9001"})
+    chat.connect()
+    chat.sock.settimeout(None)
+
+    node.env = current
+    with closing(upload), connect("ws://shop.example.com", sock=chat.sock, ping_interval=None) as websocket:
+        with Load(browser) as load:
+            node.restart_agent(meanwhile=lambda: None)
+            wait_for("the handover", lambda: f"pid={old.pid}," not in node.shell("ss", "-ltnp"), 90)
+            load.next(50)
+        # a request can meet the end of its idle connection
+        assert len(load.failed) <= 1 and "Refused" not in str(load.failed)
+        assert by_address.once("/.encamp/health")["status"] == 200
+        upload.send(b"b")
+        assert json.load(upload.getresponse())["size"] == 9001
+        websocket.send("still there")
+        assert websocket.recv(10) == "still there"
+    wait_for("the end of the old Caddy", lambda: not old.is_running() or old.status() == "zombie", 60)

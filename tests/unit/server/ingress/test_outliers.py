@@ -1,0 +1,87 @@
+"""When an ingress node stops sending requests to an instance that does not respond."""
+
+import asyncio
+
+import pytest
+
+from daemon.aio.scope import Scope
+from daemon.ingress.outliers import Outliers
+from daemon.ingress.table import Table
+from daemon.model.ingress import Frontend, IngressConfig, Upstream
+from daemon.model.route import Route
+
+A, B = Upstream("10.0.0.1", 1), Upstream("10.0.0.2", 2)
+NAMES = {A: "0a000001.route.encamp.:1", B: "0a000002.route.encamp.:2"}
+
+
+class World:
+    def __init__(self, scope):
+        self.serve(A, B)
+        self.silent = set()
+        self.probes = 0
+        self.outliers = Outliers(scope, lambda: self.table, self.probe)
+
+    def serve(self, *instances, sticky=""):
+        frontend = Frontend(route=Route(host="a.com", sticky=sticky), pool="p")
+        self.table = Table(config=IngressConfig(frontends=(frontend,)), pools={"p": instances})
+
+    async def probe(self, instance, *_):
+        self.probes += 1
+        if instance in self.silent:
+            await asyncio.sleep(10)
+            return False
+        return True
+
+    async def ejected_after(self, seconds, **seen):
+        names = {
+            key: {NAMES[each] for each in seen.get(key, ())} for key in ("busy", "responded", "abandoned")
+        }
+        for _ in range(2 * seconds):
+            self.outliers.observe(self.table.config.frontends, **names)
+            await asyncio.sleep(0.5)
+        return set(self.outliers.ejected)
+
+
+@pytest.fixture
+async def world():
+    async with Scope("test") as scope:
+        yield World(scope)
+
+
+@pytest.mark.parametrize("symptom", ["busy", "abandoned"])
+async def test_a_silent_instance_is_ejected_reported_and_taken_back(world, symptom):
+    world.silent = {A}
+    assert await world.ejected_after(2, **{symptom: [A]}) == {A}
+    assert not world.outliers.hanging()
+    await world.ejected_after(31)
+    assert world.outliers.hanging() == {"a.com": ("10.0.0.1:1",)}
+    world.silent = set()
+    assert not await world.ejected_after(12)
+
+
+async def test_nothing_is_ejected_if_no_instance_responds_to_probes(world):
+    world.silent = {A, B}
+    assert not await world.ejected_after(60, busy=[A, B])
+
+
+async def test_working_instances_get_no_probes_and_long_polls_few(world):
+    assert not await world.ejected_after(60, busy=[A, B], responded=[A, B], abandoned=[A])
+    assert not world.probes
+    assert not await world.ejected_after(60, busy=[A])
+    assert world.probes <= 6
+
+
+async def test_a_response_or_the_end_of_the_instance_ends_the_ejection(world):
+    world.silent = {A}
+    assert await world.ejected_after(2, busy=[A])
+    assert not await world.ejected_after(1, responded=[A])
+    assert await world.ejected_after(2, busy=[A])
+    world.serve(B)
+    assert not await world.ejected_after(1)
+
+
+async def test_a_short_stall_moves_no_sticky_client(world):
+    world.serve(A, B, sticky="cookie")
+    world.silent = {A}
+    assert not await world.ejected_after(9, busy=[A])
+    assert await world.ejected_after(3, busy=[A]) == {A}
