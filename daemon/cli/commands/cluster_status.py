@@ -20,7 +20,8 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, Report, Styled, clean, table
 from daemon.cli.with_session import with_session
-from daemon.health.findings import LEVELS, Examined, Facts, Finding, findings
+from daemon.health.facts import LEVELS, Examined, Facts
+from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
 

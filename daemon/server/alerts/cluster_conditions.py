@@ -9,7 +9,8 @@ from typing import Any
 from daemon.api.login import AUTH_METHODS
 from daemon.api.node_list import node_stub
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES
-from daemon.health.findings import AGENT_LOG, LEVELS, Examined, Facts, problems
+from daemon.health.facts import AGENT_LOG, LEVELS, Examined, Facts
+from daemon.health.findings import problems
 from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository

@@ -11,7 +11,7 @@ from math import inf
 from typing import NamedTuple
 
 from daemon.api.diagnosis import Diagnosis
-from daemon.health.findings import Examined
+from daemon.health.facts import Examined
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError

@@ -4,7 +4,8 @@ import pytest
 
 from daemon.api.diagnosis import Diagnosis
 from daemon.api.node_list import NodeStub
-from daemon.health.findings import Examined, Facts, findings
+from daemon.health.facts import Examined, Facts
+from daemon.health.findings import findings
 from daemon.model.backup import BackupRepository, BackupTarget
 from daemon.model.node import DriverInfo
 from daemon.model.server import ServerHealth
