@@ -16,6 +16,7 @@ from daemon.model.backup import RESTIC_ATTRIBUTE
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader
 from daemon.model.node import VOLUME_PROBLEM, Node
+from daemon.model.scopes import Capabilities, Namespace
 from daemon.model.volume import (
     DELETING,
     FOLDER_SUFFIX,
@@ -72,6 +73,8 @@ class VolumeEndpoints:
         space = state.scopes.namespace(wanted.namespace)
         if space is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
+        if wanted.name.endswith(FOLDER_SUFFIX) and wanted.host_path:
+            _check_may_mount(space, call)
         if wanted.backup is not None:
             find_target(state, wanted.backup.target)
             for capability in wanted.backup.capabilities:
@@ -313,4 +316,19 @@ class VolumeEndpoints:
             replace(volume, state=state, state_description=why)
             if why
             else replace(volume, state=volume.status)
+        )
+
+
+def _check_may_mount(space: Namespace, call: Call) -> None:
+    """Nodes accept a project's folder below Docker's `allowed_paths`, so it is only for callers who can mount those.
+
+    Raises: PermissionDenied, InvalidInput.
+    """
+    call.require("register-job", space.name)
+    limits = space.capabilities or Capabilities()
+    enabled = limits.enabled_task_drivers
+    if "docker" in limits.disabled_task_drivers or (enabled and "docker" not in enabled):
+        raise InvalidInput(
+            f"names that end in {FOLDER_SUFFIX} are for Compose projects, and namespace {space.name!r} does not "
+            "allow the docker driver; choose another name"
         )

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import uuid
 
 import pytest
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeRequest
+from daemon.model.scopes import Capabilities, Namespace
 from daemon.model.volume import DynamicVolume
 from daemon.state.state import State
 from tests.support.aclkit import (
@@ -221,6 +223,17 @@ async def test_secrets_are_stored_encrypted_and_survive_rotation_and_snapshots(g
     )
     state.take_over(State.restore(pieces))
     assert (await ask(guarded, api.TOKEN_SELF, token)).token == token
+
+
+async def test_only_who_may_run_containers_registers_the_folder_of_a_project(guarded):
+    folder = DynamicVolume(id=str(uuid.UUID(int=1)), name="a..folder", node_id="n", host_path="/srv/a")
+    rules = 'namespace "default" { capabilities = ["host-volume-create", "host-volume-register"] }'
+    with pytest.raises(PermissionDenied, match="register-job"):
+        await ask(guarded, api.VOLUME_PUT, await token_for(guarded, "storage", rules), volume=folder)
+    space = Namespace(name="plain", capabilities=Capabilities(enabled_task_drivers=("exec",)))
+    await guarded.call(api.NAMESPACE_PUT, api.NAMESPACE_PUT.request(spec=space))
+    with pytest.raises(InvalidInput, match="does not allow the docker driver"):
+        await guarded.call(api.VOLUME_PUT, api.VOLUME_PUT.request(volume=folder, namespace="plain"))
 
 
 async def test_jobs_need_rules_for_their_volumes_and_purges(guarded):
