@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -45,6 +46,7 @@ from daemon.model.volume import anonymous_name
 from plugins.docker_driver.mounts import anonymous_folder
 
 _LABEL = "com.docker.compose."
+_MEASURE_S = 20.0
 #: one line of the way back: VOLUME, the directory in it, the original, and optionally the entry of that directory.
 _PUT_BACK = """put_back() {
   encamp volume export%s -path "$2" "$1" >"$1.back.tar" && sudo mkdir "$3.new" &&
@@ -237,12 +239,20 @@ class Adoption:
                 f"and restart the agent:\n\n{allowing([*allowed, *refused])}"
             )
 
+    def _size_of(self, source: str) -> str:
+        """The services are down while it is copied."""
+        words = ["du", "-sb", "--", self._originals[source]]
+        with suppress(OSError, subprocess.SubprocessError):
+            done = subprocess.run(words, capture_output=True, timeout=_MEASURE_S, check=True)
+            return size(int(done.stdout.split()[0]))
+        return "size unknown; see `docker system df -v`"
+
     def confirm(self, *, yes: bool) -> None:
         """Show what will happen, and ask on a terminal."""
         names = ", ".join(each.name for each in self._containers)
         steps = [f"stop these containers, and turn off their restart policies: {names}"] * bool(names)
         steps += [
-            f'copy {source} into the volume "{name}"'
+            f'copy {source} into the volume "{name}" ({self._size_of(source)})'
             for name, each in self._copies.items()
             for source in each.values()
         ]

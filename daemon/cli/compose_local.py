@@ -93,7 +93,8 @@ def require_settings(session: Session, job: Job, needs: Needs, node: Node | None
         return
     lacking = {}
     with suppress(PermissionDenied):
-        for each in [node] if node is not None else _candidates(session, job, needs):
+        candidates = [node] if node is not None else _candidates(session, job, needs)
+        for each in candidates:
             if GRANTS_ATTRIBUTE not in each.attributes:
                 return
             settings = msgspec.json.decode(each.attributes[GRANTS_ATTRIBUTE], type=DockerSettings)

@@ -86,7 +86,7 @@ def seeded_name(project: Project, path: str | Path) -> str:
 
 
 def folder_name(project: Project) -> str:
-    """That of the volume which is the project's whole folder on its node."""
+    """The name of the volume that is the project's whole folder on its node."""
     return project.name + FOLDER_SUFFIX
 
 

@@ -17,7 +17,8 @@ from plugins.durations import parse_duration
 
 #: takes a value and the folder of its file. Raises: DiagnosticError.
 Form = Callable[[Value, str], Any]
-PORTS_MAX = 256
+#: of one range. Each port is a block of the job.
+PORTS_MAX = 2048
 _SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?([kmgt]?)i?b?")
 _RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
 _PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
@@ -204,8 +205,10 @@ def numbers(value: Value, span: str) -> range:
     """The ports of `80` or `8000-8010`."""
     low, _, high = span.partition("-")
     found = range(int(low), int(high or low) + 1) if re.fullmatch(_RANGE, span) else range(0)
-    if not found or found[-1] > 65535 or len(found) > PORTS_MAX:
-        refuse(value, f"expected a port up to 65535, or a range of at most {PORTS_MAX}")
+    if not found or found[-1] > 65535:
+        refuse(value, "expected a port up to 65535, or a range of such ports")
+    if len(found) > PORTS_MAX:
+        refuse(value, f"a range can have at most {PORTS_MAX} ports", "narrow it, or use `network_mode: host`")
     return found
 
 

@@ -67,7 +67,7 @@ class Network:
 
     @property
     def first_port(self) -> str | None:
-        """Its label."""
+        """The label of the first port."""
         return next(iter(self._ports), None)
 
     def _guarded(self, entry: Value, port: dict[str, Any]) -> None:

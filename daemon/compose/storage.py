@@ -302,11 +302,15 @@ class Storage:
         options: dict[str, Any] = {
             key: read(Value(given[key], entry.range)) for key, read in readers.items() if key in given
         }
-        passed = ("exec", "uid", "gid") if self.service.is_current else ()
+        newer = {"exec", "uid", "gid"}
+        passed = newer if self.service.is_current else ()
         if further := [word for word in rest.split(",") if word.partition("=")[0] in passed]:
             options["options"] = ",".join(further)
         if others := sorted(given.keys() - {*readers, *passed, "rw", "noexec", "nosuid", "nodev"}):
-            self.service.warn(entry, f"these options of a tmpfs have no effect: {', '.join(others)}")
+            advice = (
+                "once all agents have version 0.5, stop the job and run it again" if newer & {*others} else ""
+            )
+            self.service.warn(entry, f"these options of a tmpfs have no effect: {', '.join(others)}", advice)
         self._mount(entry, {"type": "tmpfs", "target": target, "tmpfs": options})
 
     def _sent(self, entry: Value, mount: dict[str, Any]) -> None:
@@ -320,11 +324,7 @@ class Storage:
             for inner, data, facts in service.project.files.below(path, entry.range):
                 # otherwise the job would differ with the user and the umask of each checkout
                 is_exact = service.edition > 1 and not (read_only and facts.st_mode & stat.S_IROTH)
-                access = (
-                    _exact_access(facts)
-                    if is_exact
-                    else {"perms": "0755" if facts.st_mode & stat.S_IXUSR else None}
-                )
+                access = _exact_access(facts) if is_exact else _usual_access(facts)
                 if data is not None or service.edition > 1:
                     self._file(entry, folder + inner, data, access, advice)
         except DiagnosticError as failure:
@@ -438,6 +438,10 @@ class Storage:
             # older servers would replace the containers for this change
             return deployed[0].rolling
         return self.service.replicas > 1
+
+
+def _usual_access(facts: os.stat_result) -> dict[str, Any]:
+    return {"perms": "0755" if facts.st_mode & stat.S_IXUSR else None}
 
 
 def _exact_access(facts: os.stat_result) -> dict[str, Any]:

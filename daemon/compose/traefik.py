@@ -31,7 +31,7 @@ class Routing:
 
 
 def labels_of(service: Service) -> dict[str, str]:
-    """Those for Traefik."""
+    """The labels that configure Traefik."""
     labels = service.get("labels", {}) | service.get("deploy.labels", {})
     return {key: service.verbatim(each or "") for key, each in labels.items() if key.startswith("traefik.")}
 

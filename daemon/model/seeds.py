@@ -56,7 +56,7 @@ def verbatim(data: bytes) -> dict[str, str]:
 
 
 def sent_digests(task: Task, folder: str) -> dict[str, str]:
-    """Those of the verbatim templates at or below `folder`, by the paths that they have in a seeded volume."""
+    """The digests of the verbatim templates at or below `folder`, by their paths in a seeded volume."""
     found = {}
     for template in task.templates:
         if f"{template.destination}/".startswith(f"{folder}/") and not template.directory:
@@ -81,7 +81,7 @@ def writable_copies(task: Task) -> Iterator[tuple[str, str]]:
 
 
 def lasting_copies(job: Job, group: TaskGroup, task: Task) -> list[str]:
-    """The targets of those, unless the service is declared as stateless. A project of edition 1 has no mark."""
+    """The targets of the writable copies, unless the service is stateless. Edition 1 cannot say that it is."""
     has_state = group.keep_anonymous_volumes if COMPOSE_META in job.meta else job.colocate
     return [target for target, _ in writable_copies(task)] if has_state and task.driver == "docker" else []
 

@@ -181,7 +181,7 @@ class NodeAgent:
         return [str(self.config.alloc_path), *(attributes[name] for name in names)]
 
     def port_mappings(self) -> tuple[list[plan.Mapping], list[plan.Mapping]]:
-        """Those of the node's networks, and those that container engines have published."""
+        """The mappings of the node's networks, and those that container engines have published."""
         living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
         published = [each for placed in living for each in plan.published(placed.alloc, placed.group)]
         return self._machine.networks.mapped(), published

@@ -11,7 +11,7 @@ IDENTITIES_ATTRIBUTE = "unique.driver.docker.volumes.identities"
 
 
 def identity_of(path: Path, anchor: Path) -> str:
-    """The same only for that path on this machine, or "". `anchor`: itself, or a parent while it is missing. Blocks."""
+    """An id of this path on this machine, or "". `anchor`: the path, or a parent while it is missing. Blocks."""
     try:
         facts = anchor.stat()
         boot = Path("/proc/sys/kernel/random/boot_id").read_text()
@@ -22,7 +22,7 @@ def identity_of(path: Path, anchor: Path) -> str:
 
 
 class Identities:
-    """Those of a node's paths. A network share that hangs blocks one thread, and not the fingerprint."""
+    """The ids of a node's paths. A network share that hangs blocks one thread, and not the fingerprint."""
 
     def __init__(self, paths: Callable[[], Iterable[str]]) -> None:
         self._paths = paths

@@ -81,8 +81,9 @@ class NetworkProbe(Fingerprinter):
 
 def _put_first(known: Addresses, wanted: str) -> str:
     """Returns its interface, or "". Only a neighbour may stand in for it: any other address might be a public one."""
-    for near in (wanted, f"{wanted}/{64 if ':' in wanted else 24}"):
-        network = ipaddress.ip_network(near, strict=False)
+    exact = ipaddress.ip_network(wanted)
+    neighbours = exact.supernet(new_prefix=24 if exact.version == 4 else 64)
+    for network in (exact, neighbours):
         for name, found in known.items():
             if matching := [each for each in found if ipaddress.ip_address(each) in network]:
                 found.remove(matching[0])

@@ -1,6 +1,7 @@
 """The data and the images of stacks: as under Docker Compose, and on the way from it and back."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -182,6 +183,7 @@ def test_a_project_is_adopted_written_to_and_taken_back(compose, encamp, tmp_pat
 
     shell(failed.stderr.partition("attempt, run: ")[2].splitlines()[0])
     said = run("job", "run", "-adopt", file, limit_s=180).stdout
+    assert re.search(r"into the volume .* \(\d", said)
     assert not compose.running("shop", "db", "app")
     add(encamp, "c")
     compose.write("shop", HOST=host, VERSION=2)

@@ -113,6 +113,8 @@ def run(
     job, source, needs = job_file.load(console, settings, file=file, is_offline=output, **given)
     if build and not (needs and needs.builds):
         console.warn("-build has no effect: the file has no image to build")
+    if prefer and (needs is None or adopt):
+        console.warn("-prefer has no effect: it is for updates of a Compose project")
     if output:
         console.json({"Job": job})
         return 0

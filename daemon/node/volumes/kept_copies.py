@@ -73,7 +73,7 @@ def keep(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
 
 
 def listed(root: Path, job: tuple[str, str]) -> list[Kept]:
-    """Those of lasting services first, and among them the newest."""
+    """The job's copies: those of long-running services first, and among them the newest."""
     found = []
     for file in root.glob(f"*/{_RECORD}"):
         with suppress(FileNotFoundError, msgspec.MsgspecError):

@@ -239,7 +239,7 @@ class VolumeManager:
         return pause
 
     async def images(self, storage_id: str) -> dict[str, tuple[str, ...]]:
-        """Those of the allocations that would move with a volume. Raises: Conflict."""
+        """The images of the allocations that would move with a volume. Raises: Conflict."""
         users = self._site.users_of([self.record(storage_id)])
         found = {}
         try:

@@ -122,11 +122,11 @@ class SeededVolume:
         if inside == DATA and DATA not in self._root.names():
             self.manifest.base = dict(base)
             self._save()
-            self._copy(source, name, self._root, DATA)
+            self._take(source, name, self._root)
         else:
             with self._root.reach((PREVIOUS, key), make=0o700) as kept:
                 if DATA not in kept.names():
-                    self._copy(source, name, kept, DATA)
+                    self._take(source, name, kept)
                 conflicts = self._take_changes(kept, base, inside)
         self._note_merge(key)
         return conflicts
@@ -179,12 +179,24 @@ class SeededVolume:
         with source.reach(outer) as there, self._root.reach(folders) as here:
             self._copy(there, last, here, name)
 
-    def _copy(self, source: Folder, name: str, target: Folder, new_name: str) -> None:
+    def _take(self, source: Folder, name: str, target: Folder) -> None:
+        """For a source that is removed afterwards. On the same disk, hard links need no room and no time."""
+        try:
+            self._copy(source, name, target, DATA, options="-al")
+        except OSError:
+            self._copy(source, name, target, DATA)
+
+    def _copy(self, source: Folder, name: str, target: Folder, new_name: str, options: str = "-a") -> None:
         """The copy appears whole, or not at all."""
         root = self._root
         if _INCOMPLETE in root.names():
             root.remove(_INCOMPLETE)
-        words = ["cp", "-a", f"{by_descriptor(source.fd)}/{name}", f"{by_descriptor(root.fd)}/{_INCOMPLETE}"]
+        words = [
+            "cp",
+            options,
+            f"{by_descriptor(source.fd)}/{name}",
+            f"{by_descriptor(root.fd)}/{_INCOMPLETE}",
+        ]
         try:
             subprocess.run(
                 words, pass_fds=(source.fd, root.fd), capture_output=True, timeout=_COPY_S, check=True
@@ -224,7 +236,7 @@ def differs(parent: Folder, name: str, base: Mapping[str, str]) -> bool:
 
 
 def filled(path: str, folders: Iterable[str]) -> list[str]:
-    """Those folders of a volume that exist and have entries. Raises: OSError."""
+    """The folders of a volume that exist and have entries. Raises: OSError."""
     found = []
     with Folder.at(path) as root:
         for inner in folders:

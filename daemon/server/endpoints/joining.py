@@ -138,7 +138,7 @@ class JoinEndpoints:
 
     @handles(api.FEATURES)
     async def features(self, request: api.Query, call: Call) -> api.Features:
-        """Its nodes have inherited this server's setting, or an operator has given it to all."""
+        """This server's setting stands for the cluster's: nodes inherit it, or an operator gives it to all."""
         state = self._context.state
         is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
         levels = {node.attributes.get(ATTRIBUTE, "1") for node in state.nodes() if not node.lost}

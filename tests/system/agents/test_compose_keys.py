@@ -74,3 +74,14 @@ def test_one_block_has_all_settings_that_the_agent_lacks(agent, private_engine, 
     config.write_text(re.sub(r'(?s)plugin "docker" \{.*?\}\n\}\n\}\n', lambda _: own, config.read_text()))
     agent.start()
     project.run()
+
+
+@pytest.mark.long
+def test_a_range_of_two_thousand_ports(agent, private_engine, tmp_path):
+    project = Project(agent, private_engine, tmp_path / "shop", ())
+    project.others["ftp"] = IDLE | {
+        "command": ["sh", "-c", "echo hello >/index.html; exec httpd -f -p 12000"],
+        "ports": ["10000-12000:10000-12000"],
+    }
+    project.run()
+    assert agent.fetch(f"http://{HERE}:12000/") == "hello\n"
