@@ -13,6 +13,7 @@ from __future__ import annotations
 import ctypes
 import os
 import signal
+import struct
 
 CLONE_NEWNS = 0x00020000
 CLONE_NEWNET = 0x40000000
@@ -149,6 +150,17 @@ def become_listener(uid: int) -> None:
     sets = (ctypes.c_uint32 * 6)(*[1 << _CAP_NET_BIND_SERVICE] * 3)
     _checked(_libc_capset((ctypes.c_uint32 * 2)(_CAPABILITY_VERSION_3), sets))
     _prctl(_PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE, _CAP_NET_BIND_SERVICE)
+
+
+SO_ATTACH_FILTER, SO_ATTACH_REUSEPORT_CBPF = 26, 51
+_SOL_SOCKET, _BPF_RETURN_CONSTANT = 1, 6
+
+
+def attach_constant_program(fd: int, option: int, result: int) -> None:
+    """Give a socket a classic BPF program that always returns `result`. Raises: OSError."""
+    instruction = ctypes.create_string_buffer(struct.pack("HBBI", _BPF_RETURN_CONSTANT, 0, 0, result))
+    program = struct.pack("HP", 1, ctypes.addressof(instruction))
+    _checked(_libc.setsockopt(fd, _SOL_SOCKET, option, program, len(program)))
 
 
 def landlock_version() -> int:

@@ -49,7 +49,9 @@ job "wildcard" {
       }
 
       identity {
-        env = true
+        env         = true
+        ttl         = "12h"
+        change_mode = "restart"
       }
 
       env {

@@ -19,11 +19,11 @@ from daemon.aio.futures import first
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress import caddy, handover
+from daemon.ingress import caddy, handover, reloads
 from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer, static_app
 from daemon.ingress.config import base_config, caddy_config
-from daemon.ingress.forwarding import CLIENT_FILE
+from daemon.ingress.forwarding import CLIENT_FILE, without_kind
 from daemon.ingress.outliers import TICK_S, Outliers
 from daemon.ingress.probe import responds
 from daemon.ingress.site import DYNAMIC, STREAMS, Json, Site
@@ -58,7 +58,7 @@ class Ingress:
         self._caddy_config: Json = {}
         self._predecessors = handover.other_processes(Path())
         self._outliers = Outliers(scope, lambda: self._table, responds)
-        upstreams.ejected = self._outliers.ejected
+        upstreams.is_ejected = self._outliers.is_ejected
         self._changed = Signal()
         self._log = AccessLog()
         self._log_fd = caddy.log_pipe(self._on_log)
@@ -128,7 +128,6 @@ class Ingress:
                             self._exited(code, self._watchdog.verdict)
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
-            self.end_predecessors()
             self._loaded = Table()
             self._caddy_config = {}
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
@@ -140,13 +139,14 @@ class Ingress:
             table = self._table
             asked = self._upstreams.asked_since(monotonic() - _WATCHED_S)
             pools = {name for name in asked if len(table.pools.get(name, ())) > 1}
-            busy = await caddy.busy_instances() if pools else set()
-            responded, abandoned = self._log.take_instances()
-            frontends = (frontend for frontend in table.config.frontends if frontend.pool in pools)
+            busy = without_kind(await caddy.busy_instances()) if pools else set()
+            responded, abandoned = map(without_kind, self._log.take_instances())
+            frontends = (
+                [frontend for frontend in table.config.frontends if frontend.pool in pools] if pools else []
+            )
             self._outliers.observe(frontends, busy=busy, responded=responded, abandoned=abandoned)
 
     def end_predecessors(self) -> None:
-        """If this process cannot take over, they may be in its way, and their access rules get out of date."""
         while self._predecessors:
             handover.kill(self._predecessors.pop())
 
@@ -184,8 +184,10 @@ class Ingress:
                 self._loaded = table
             except OSError as error:
                 self._fail(f"Caddy cannot load the routes: {str(error) or 'it does not respond'}")
-                self.end_predecessors()
+                if "address already in use" in str(error):
+                    self.end_predecessors()
                 await asyncio.sleep(_RETRY_S)
+                continue
             while self._predecessors:
                 ports = table.settings.http_port, table.settings.https_port
                 self._scope.spawn(handover.retire(self._predecessors.pop(), ports), "predecessor")
@@ -200,16 +202,31 @@ class Ingress:
         if config.client is not None and config.client != self._loaded.config.client:
             caddy.write(CLIENT_FILE, config.client.chain + config.client.key, table.settings)
             self._caddy_config = {}
-        while (wanted := caddy_config(config, self._site)) != self._caddy_config:
-            self._upstreams.keeps_bodies = self._site.has(DYNAMIC)
+        if caddy_config(config, self._site) != self._caddy_config:
             self._caddy_config = {}  # after a timeout, nobody knows which one Caddy has
+            self._caddy_config = await self._load(config)
+        if not self._loaded.is_needed:
+            try:
+                for port in (table.settings.http_port, table.settings.https_port):
+                    reloads.prefer_newer_listener(port, table.settings)
+            except OSError as error:
+                log.warning("a change of routes can drop new connections: %s", error)
+
+    async def _load(self, config: IngressConfig) -> Json:
+        """Returns what Caddy has accepted. Raises: OSError."""
+        while True:
+            site = self._site._replace(reloads=self._site.reloads + 1)
+            wanted = caddy_config(config, site)
+            self._upstreams.keeps_bodies = site.has(DYNAMIC)
             try:
                 await caddy.load(wanted)
-                self._caddy_config = wanted
             except caddy.Refused as error:
                 if "unknown field" not in str(error) or not self._site.has(STREAMS):
                     raise
                 self._site = self._site.older()
+            else:
+                self._site = site
+                return wanted
 
     async def _without_rejected_certificates(self, config: IngressConfig) -> IngressConfig:
         """Raises: OSError."""

@@ -79,8 +79,9 @@ class AccessLog:
             error = "no upstreams available"
         elif headers_ms:
             # a WebSocket or a download that ends now has got its headers long ago
-            if 0 < line.duration < _RECENT_NS:
-                self._responding.add(instance)
+            with suppress(ValueError):
+                if line.duration and line.duration - float(headers_ms) * 1e6 < _RECENT_NS:
+                    self._responding.add(instance)
         elif instance and line.duration >= _UNANSWERED_MIN_NS:
             self._silent.add(instance)
         if is_own_path and headers_ms:

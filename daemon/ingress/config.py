@@ -11,9 +11,8 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress import certificates, forwarding, paths, proxies
+from daemon.ingress import certificates, forwarding, paths, proxies, reloads
 from daemon.ingress.site import STREAMS, Json, Site
-from daemon.model.addresses import host_port
 from daemon.model.ingress import CHALLENGE_PATH, Frontend, IngressConfig
 from daemon.model.route import ACME, NO_TLS, Route
 
@@ -70,7 +69,12 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
         "https": _server(settings.https_port, secure, config, site),
     }
     servers["https"]["tls_connection_policies"] = certificates.connection_policies(config, site)
-    http = {"http_port": settings.http_port, "https_port": settings.https_port, "servers": servers}
+    http = {
+        "http_port": settings.http_port,
+        "https_port": settings.https_port,
+        "servers": servers,
+        "shutdown_delay": f"{reloads.OVERLAP_S}s",
+    }
     return base_config(site) | {"apps": {"http": http, "tls": certificates.tls_app(config, site)}}
 
 
@@ -80,11 +84,12 @@ def _server(port: int, rules: list[Json], config: IngressConfig, site: Site) -> 
         {"handle": [_respond("{http.error.status_code}", "")]},
     ]
     server = {
-        "listen": [host_port(site.settings.address, port)],
+        "listen": [reloads.listen_address(port, site)],
         "routes": [
-            {"handle": [_CLOSE_AFTER_BODY, forwarding.STOP_WITHOUT_INSTANCE]},
+            {"handle": [_CLOSE_AFTER_BODY, *forwarding.PLACEHOLDERS]},
+            reloads.CLOSE_WHEN_REPLACED,
             _when(paths.REFUSED, _respond(400, paths.REFUSAL)),
-            *paths.merge_leading_slashes(frontend.route for frontend in config.frontends),
+            *paths.normalizations(frontend.route for frontend in config.frontends),
             *_challenges(config),
             *rules,
             _when({"path": [_HEALTH_PATH]}, _respond(200, "ok\n")),
@@ -161,7 +166,7 @@ def _rules(config: IngressConfig, site: Site) -> Iterator[tuple[Frontend, Json, 
 def _refusals(frontend: Frontend, match: Json, site: Site) -> Iterator[Json]:
     route = frontend.route
     if route.allow:
-        if unknown := proxies.unknown_client(site):
+        for unknown in proxies.unknown_client(site):
             yield _when(match | unknown, _respond(403, _UNKNOWN_CLIENT))
         allowed = proxies.client_in(route.allow, site)
         yield _when(match | {"not": [allowed]}, _respond(403, "Your address is not allowed.\n"))

@@ -20,21 +20,33 @@ from daemon.model.route import BY_ADDRESS, BY_COOKIE, Route
 #: in Caddy's working directory.
 CLIENT_FILE = "client.pem"
 ZONE = "route.encamp."
-#: the prefix of the name of a pool's canaries.
-CANARY = "canary-"
+#: prefixes of a pool's name: for its canaries if it has any, and for its instances of both kinds.
+CANARY, ALL = "canary-", "all-"
 #: the names in the record of a pool that has just become empty, and of one that has been so for long.
 WAITING, DOWN = f"waiting.{ZONE}", f"down.{ZONE}"
+#: WebSockets and event streams are mostly idle. For them, pools and instances have this as the second label of their
+#: names, so that Caddy counts them apart from other open requests.
+STREAM = "stream"
 
 _CHOSEN = "{http.reverse_proxy.upstream.host}"
 _INVALID = "{encamp.invalid}"
-#: a handler that comes before all routes.
-STOP_WITHOUT_INSTANCE: Json = {
+_KIND = "{encamp.kind}"
+_STOP_WITHOUT_INSTANCE: Json = {
     "handler": "map",
     "source": _CHOSEN,
     "destinations": [_INVALID],
     "mappings": [{"input": name, "outputs": ["\n"]} for name in (WAITING, DOWN)],
     "defaults": [""],
 }
+_KIND_OF_REQUEST: Json = {
+    "handler": "map",
+    "source": "{http.request.header.Upgrade}|{http.request.header.Accept}",
+    "destinations": [_KIND],
+    "mappings": [{"input_regexp": r"^([^|]|\|text/event-stream)", "outputs": [f".{STREAM}"]}],
+    "defaults": [""],
+}
+#: handlers that come before all routes.
+PLACEHOLDERS = _STOP_WITHOUT_INSTANCE, _KIND_OF_REQUEST
 HAS_NO_INSTANCE: Json = {"vars": {_CHOSEN: [WAITING, DOWN]}}
 #: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
 #: would repeat a GET that crashes the application 50 times.
@@ -51,9 +63,15 @@ _RETRIED = [
 _STREAM_LIFETIME = "8760h"
 
 
-def host_name(instance: Upstream) -> str:
+def host_name(instance: Upstream, *, for_streams: bool = False) -> str:
     """An SRV record cannot hold an address, so the name is the address in hex."""
-    return f"{ip_address(instance.address).packed.hex()}.{ZONE}"
+    label = ip_address(instance.address).packed.hex()
+    return f"{label}.{STREAM}.{ZONE}" if for_streams else f"{label}.{ZONE}"
+
+
+def without_kind(names: set[str]) -> set[str]:
+    """The usual names of instances, also for those of streams."""
+    return {name.replace(f".{STREAM}.", ".") for name in names}
 
 
 def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[tuple[Json, Json]]:
@@ -64,7 +82,7 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
         # the id of a request is random
         drawn: Json = {"expression": f'{{http.request.uuid}} < "{0xFFFF * route.canary_percent // 100:04x}g"'}
         if route.sticky == BY_COOKIE:
-            yield _has_cookie(_cookie(route, CANARY)), canaries
+            yield _has_cookie(_cookie(route, CANARY)), _handler(frontend, ALL, config, site)
             drawn["not"] = [_has_cookie(_cookie(route, ""))]
         yield drawn, canaries
     yield {}, _handler(frontend, "", config, site)
@@ -72,7 +90,8 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
 
 def _cookie(route: Route, subset: str) -> str:
     """Each route has its own, because Caddy sets it for all paths of the host."""
-    return f"encamp-{subset}{hashlib.sha256(route.id.encode()).hexdigest()[:8]}"
+    cohort = CANARY if subset else ""
+    return f"encamp-{cohort}{hashlib.sha256(route.id.encode()).hexdigest()[:8]}"
 
 
 def _has_cookie(name: str) -> Json:
@@ -89,19 +108,22 @@ def _policy(frontend: Frontend, subset: str, site: Site) -> Json:
         if site.has(STREAMS):
             policy["fallback"] = least_busy
         return policy
-    return least_busy
+    # the idle streams of gRPC cannot be told from its calls
+    return {"policy": "random"} if frontend.transport.is_http2 else least_busy
 
 
 def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site) -> Json:
-    """`subset`: `CANARY` or ""."""
+    """`subset`: `ALL`, `CANARY` or ""."""
     route = frontend.route
     headers = proxies.request_headers(route.path if route.strips_prefix else "", site)
     headers["set"]["X-Real-Ip"][0] += _INVALID
+    # a sticky client is bound to the name of its instance
+    kind = "" if route.sticky else _KIND
     handler = {
         "handler": "reverse_proxy",
         "dynamic_upstreams": {
             "source": "srv",
-            "name": f"{subset}{frontend.pool}.{ZONE}",
+            "name": f"{subset}{frontend.pool}{kind}.{ZONE}",
             "refresh": "250ms",
             "resolver": _resolver(site),
         },

@@ -16,6 +16,7 @@ from pathlib import Path
 import psutil
 
 from daemon.ingress import caddy
+from daemon.ingress.reloads import OVERLAP_S
 from plugins.helpers.kinds import INGRESS
 
 log = logging.getLogger("encamp.ingress")
@@ -47,6 +48,7 @@ def kill(process: psutil.Process) -> None:
 
 async def retire(process: psutil.Process, ports: tuple[int, ...]) -> None:
     try:
+        await asyncio.sleep(OVERLAP_S)
         await caddy.stop_listening(process.pid)
         (server,) = process.children()
         async with asyncio.timeout(_DRAIN_S):

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import lru_cache
 
 from daemon.aio.futures import first
 from daemon.aio.scope import Scope
 from daemon.ingress.forwarding import host_name
 from daemon.ingress.table import Table
+from daemon.ingress.timeouts import Timeouts
 from daemon.model.addresses import host_port
 from daemon.model.ingress import Frontend, IngressConfig, Upstream
 
@@ -49,20 +50,26 @@ class Outliers:
         self._table = table
         self._probe = probe
         #: instance -> since when.
-        self.ejected: dict[Upstream, float] = {}
+        self._ejected: dict[Upstream, float] = {}
         self._examined: dict[str, asyncio.Task[None]] = {}
         self._cleared_s: dict[str, float] = {}
         self._was_silent: set[str] = set()
+        self._timeouts = Timeouts()
+
+    def is_ejected(self, instance: Upstream) -> bool:
+        return instance in self._ejected or self._timeouts.is_ejected(instance, _now_s())
 
     def observe(
         self,
-        frontends: Iterable[Frontend],
+        frontends: Sequence[Frontend],
         *,
         busy: set[str],
         responded: set[str],
         abandoned: Collection[str],
     ) -> None:
         """Called at each tick with the routes that are in use. `busy`: the instances that have open requests."""
+        if abandoned or self._timeouts:
+            self._count_timeouts(frontends, responded, abandoned)
         for name in responded & self._examined.keys():
             self._examined[name].cancel()
         self._examined = {name: task for name, task in self._examined.items() if not task.done()}
@@ -82,9 +89,23 @@ class Outliers:
                 if name in suspects and name not in self._examined and len(self._examined) < _EXAMINED_MAX:
                     self._examined[name] = self._scope.spawn(self._examine(instance, frontend), "probe")
 
+    def _count_timeouts(
+        self, frontends: Sequence[Frontend], responded: set[str], abandoned: Collection[str]
+    ) -> None:
+        now_s = _now_s()
+        self._timeouts.expire(now_s)
+        for frontend in frontends:
+            # on a sticky route, one client with slow requests would cost the others their sessions
+            if not frontend.route.sticky:
+                pool = self._pool(frontend)
+                good = {instance for instance in pool if _name(instance) in responded}
+                bad = {instance for instance in pool if _name(instance) in abandoned}
+                self._timeouts.observe(pool, good, bad, now_s)
+
     def hanging(self) -> dict[str, tuple[str, ...]]:
         """By route: the addresses of the instances that have long been ejected."""
-        lasting = {instance for instance, at_s in self.ejected.items() if at_s < _now_s() - _REPORTED_S}
+        lasting = {instance for instance, at_s in self._ejected.items() if at_s < _now_s() - _REPORTED_S}
+        lasting |= self._timeouts.repeated()
         found = {}
         for frontend in self._table().config.frontends:
             if lasting and (own := sorted(lasting.intersection(self._pool(frontend)))):
@@ -102,7 +123,8 @@ class Outliers:
             await first(self._await_response(instance, frontend), self._eject_later(instance, frontend))
             self._cleared_s[_name(instance)] = _now_s()
         finally:
-            self.ejected.pop(instance, None)
+            if self._ejected.pop(instance, None) is not None:
+                self._timeouts.forget(instance)
 
     async def _await_response(self, instance: Upstream, frontend: Frontend) -> None:
         while not await self._responds(instance, frontend):  # noqa: ASYNC110 - repeats the probe
@@ -111,12 +133,12 @@ class Outliers:
     async def _eject_later(self, instance: Upstream, frontend: Frontend) -> None:
         """Returns if no other instance responds either, or when this one has left its pool."""
         await asyncio.sleep(_STICKY_PATIENCE_S if frontend.route.sticky else _PATIENCE_S)
-        peers = [peer for peer in self._pool(frontend) if peer != instance and peer not in self.ejected]
+        peers = [peer for peer in self._pool(frontend) if peer != instance and peer not in self._ejected]
         random.shuffle(peers)
         peers.sort(key=lambda peer: _name(peer) in self._examined)
         for peer in peers[:_PEERS_MAX]:
             if await self._responds(peer, frontend):
-                self.ejected[instance] = _now_s()
+                self._ejected[instance] = _now_s()
                 break
         else:
             return

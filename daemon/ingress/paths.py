@@ -24,17 +24,29 @@ _HAS_DOT_SEGMENT = r'{http.request.uri.path}.matches(r"[/\\]\.\.?' + _END_OF_SEG
 # for Caddy, a target such as `x:http://host/admin` has no path, and it forwards all that follows the first colon
 _HAS_NO_PATH = '!{http.request.uri}.startsWith("/")'
 
+#: with these, a client could give gunicorn, Symfony or IIS another path than the one that was checked.
+_PATH_HEADERS = [
+    "Script_name",
+    "Path_info",
+    *(f"X{first}{word}{second}url" for word in ("original", "rewrite") for first in "-_" for second in "-_"),
+]
+
 REFUSED: Matcher = {"expression": f"{_HAS_NO_PATH} || {_HAS_DOT_SEGMENT}"}
 REFUSAL = 'A path must begin with "/", and must not have a segment "." or "..".\n'
 
 
-def merge_leading_slashes(routes: Iterable[Route]) -> list[dict[str, Any]]:
-    """A rewrite for the hosts on which the path matters: URL parsers read `//a/b` as the path /b of the host a."""
+def normalizations(routes: Iterable[Route]) -> list[dict[str, Any]]:
+    """Caddy's routes for the hosts on which the path matters."""
     hosts = {name for route in routes if route.path != "/" for name in _host(route)["host"]}
     if not hosts:
         return []
+    # URL parsers read `//a/b` as the path /b of the host a
     rewrite = {"handler": "rewrite", "path_regexp": [{"find": "^//+", "replace": "/"}]}
-    return [{"match": [{"host": sorted(hosts), "path": ["//*"]}], "handle": [rewrite]}]
+    removal = {"handler": "headers", "request": {"delete": _PATH_HEADERS}}
+    return [
+        {"match": [{"host": sorted(hosts), "path": ["//*"]}], "handle": [rewrite]},
+        {"match": [{"host": sorted(hosts)}], "handle": [removal]},
+    ]
 
 
 def served(route: Route) -> Matcher:

@@ -7,14 +7,38 @@ an unknown client, which no `allow` admits.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from ipaddress import ip_network
 
 from daemon.ingress.site import PROXIES, Json, Site
 
+#: CGI and WSGI read an underscore in a header's name as a hyphen.
+_FORGED = (
+    "Forwarded",
+    "X-Forwarded-Port",
+    "X_forwarded*",
+    "X-Forwarded_*",
+    "X_real_ip",
+    "X_real-Ip",
+    "X-Real_ip",
+)
+#: common libraries prefer these to X-Forwarded-For.
+_OTHER_ADDRESSES = ("Client-Ip", "X-Client-Ip", "True-Client-Ip")
+#: Caddy skips an entry that it cannot read, such as `unknown`, and takes the one before, which the client has written.
+_IPV4, _IPV6 = r"[0-9]+(\.[0-9]+)+(:[0-9]+)?", r"[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*"
+_HAS_UNREADABLE_ENTRY = {
+    "expression": f'!{{http.request.header.X-Forwarded-For}}.matches(r"^[^,]*(, *({_IPV4}|{_IPV6}) *)*$")'
+}
+
 
 def _ranges(networks: Iterable[str]) -> list[str]:
-    return [str(ip_network(network)) for network in networks]
+    """A proxy that listens on IPv6 may write an IPv4 address in its mapped form."""
+    ranges = []
+    for network in map(ip_network, networks):
+        ranges.append(str(network))
+        if network.version == 4:
+            ranges.append(f"::ffff:{network.network_address}/{96 + network.prefixlen}")
+    return ranges
 
 
 def _peer_in(networks: Iterable[str]) -> Json:
@@ -51,10 +75,13 @@ def client_in(networks: Iterable[str], site: Site) -> Json:
     return {"client_ip": {"ranges": _ranges(networks)}} if _trusts_headers(site) else _peer_in(networks)
 
 
-def unknown_client(site: Site) -> Json | None:
-    """Matches the requests for which only the address of a proxy is known."""
-    proxies = site.settings.trusted_proxies + site.settings.proxy_protocol
-    return client_in(proxies, site) if proxies else None
+def unknown_client(site: Site) -> Iterator[Json]:
+    """Matchers for the requests for which only the address of a proxy is known."""
+    if proxies := site.settings.trusted_proxies + site.settings.proxy_protocol:
+        yield client_in(proxies, site)
+    if _trusts_headers(site):
+        # negated twice, because the matcher of a route may have an expression too
+        yield {"not": [{"not": [_peer_in(site.settings.trusted_proxies) | _HAS_UNREADABLE_ENTRY]}]}
 
 
 def ended_tls(site: Site) -> Json | None:
@@ -67,7 +94,7 @@ def ended_tls(site: Site) -> Json | None:
 def request_headers(prefix: str, site: Site) -> Json:
     """Applications trust these headers, so clients must not set them, not even through a trusted proxy."""
     own = {"Host": ["{http.request.hostport}"], "X-Real-Ip": [client_address(site)]}
-    forged = ["Forwarded", "X-Forwarded-Port"]
+    forged = list(_FORGED)
     if _trusts_headers(site):
         own["X-Forwarded-For"] = [client_address(site)]
         own["X-Forwarded-Host"] = ["{http.request.hostport}"]
@@ -75,4 +102,7 @@ def request_headers(prefix: str, site: Site) -> Json:
         own["X-Forwarded-Prefix"] = [prefix]
     else:
         forged.append("X-Forwarded-Prefix")
-    return {"set": own, "delete": forged}
+    corrected = {
+        name: [{"search_regexp": ".+", "replace": client_address(site)}] for name in _OTHER_ADDRESSES
+    }
+    return {"set": own, "delete": forged, "replace": corrected}

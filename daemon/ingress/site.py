@@ -26,6 +26,7 @@ class Site(NamedTuple):
     dns_port: int
     certificates_url: str
     version: Version = OLDEST
+    reloads: int = 0
 
     def has(self, feature: Version) -> bool:
         return self.version >= feature

@@ -9,6 +9,8 @@ class Table(Wire, frozen=True, kw_only=True):
     """All that the process knows."""
 
     settings: IngressNodeSettings = IngressNodeSettings()
+    #: changes when the file of Caddy is replaced.
+    caddy_stamp: str = ""
     config_version: str = ""
     config: IngressConfig = IngressConfig()
     pools_version: str = ""

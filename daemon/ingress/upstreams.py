@@ -10,7 +10,7 @@ import asyncio
 import random
 import socket
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from ipaddress import ip_address
@@ -23,7 +23,7 @@ import dns.rdatatype
 import dns.rrset
 
 from daemon.aio.scope import Scope
-from daemon.ingress.forwarding import CANARY, DOWN, WAITING, host_name
+from daemon.ingress.forwarding import ALL, DOWN, STREAM, WAITING, host_name
 from daemon.model.ingress import Upstream
 
 _PROBE_S, _PROBES_A_SECOND = 0.3, 500
@@ -39,12 +39,14 @@ _WAITING_S = 30.0
 
 
 def chosen(
-    pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, canaries: bool
+    pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, subset: str
 ) -> list[Upstream]:
-    """If nothing responds, the probes may be wrong, and all are tried. Pure."""
-    allowed = [each for each in pool if canaries or not each.is_canary]
+    """`subset`: `ALL`, `CANARY` or "". If nothing responds, the probes may be wrong, and all are tried. Pure."""
+    allowed = [each for each in pool if subset or not each.is_canary]
     reachable = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
     alive = [each for each in reachable if each not in ejected] or reachable
+    if subset == ALL:
+        return alive
     return [each for each in alive if each.is_canary] or alive
 
 
@@ -55,7 +57,8 @@ def _response(query: bytes, upstreams: tuple[Upstream, ...], substitute: str) ->
     response.flags |= dns.flags.AA
     (question,) = response.question
     if question.rdtype == dns.rdatatype.SRV:
-        records = [f"0 0 {each.port} {host_name(each)}" for each in upstreams]
+        for_streams = question.name.labels[1] == STREAM.encode()
+        records = [f"0 0 {each.port} {host_name(each, for_streams=for_streams)}" for each in upstreams]
         if substitute:
             records.append(f"0 0 1 {substitute}")
     else:
@@ -73,7 +76,7 @@ class Upstreams:
     def __init__(self) -> None:
         self.pools: Mapping[str, Sequence[Upstream]] = {}
         self.sticky_pools: Collection[str] = ()
-        self.ejected: Collection[Upstream] = ()
+        self.is_ejected: Callable[[Upstream], bool] = lambda _: False
         #: whether Caddy can send a request's body after an attempt with the name `WAITING`.
         self.keeps_bodies = False
         self._empty_since_s: dict[str, float] = {}
@@ -106,9 +109,12 @@ class Upstreams:
                 query = await reader.readexactly(min(512, int.from_bytes(await reader.readexactly(2))))
             # the first label follows the header. Reading it here lets the cache save the parsing, too
             label = query[13 : 13 + query[12]].decode()
-            if (name := label.removeprefix(CANARY)) in self.pools:
+            name = label.rpartition("-")[2]
+            if name in self.pools:
                 self._asked[name] = monotonic()
-            found = chosen(self.pools.get(name, ()), self._silent, self.ejected, canaries=name != label)
+            pool = self.pools.get(name, ())
+            ejected = set(filter(self.is_ejected, pool))
+            found = chosen(pool, self._silent, ejected, subset=label.removesuffix(name))
             if name in self.sticky_pools:
                 found = found[:_STICKY_RECORDS_MAX]
             elif len(found) > _RECORDS_MAX:

@@ -103,7 +103,7 @@ class DetachedProcess(Generic[T, R]):
     async def load(self, table: T) -> R:
         """Let the process use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""
         if table.is_needed and self._helper.upgrade is Upgrade.REPLACE and not self._is_current:
-            await self._make_way()
+            await self._replace_other_version()
             self._is_current = True
         await self._try_store(table)
         try:
@@ -117,18 +117,22 @@ class DetachedProcess(Generic[T, R]):
                 f"{self._noun} did not respond within {ANSWER_S:g} s; see {self._directory / LOG}"
             ) from None
 
-    async def _make_way(self) -> None:
-        """If the process has another version, let a new one start beside it, which will end it. Raises: OSError."""
+    async def _replace_other_version(self) -> None:
+        """Raises: OSError."""
         try:
             release = getattr(await self.status(), "release", "")
         except (FileNotFoundError, ConnectionError):
             return
         if release != encamp.__version__:
             log.info("replacing %s of version %s", self._noun, release)
-            for name in (LOCK, SOCKET):
-                (self._directory / name).unlink(missing_ok=True)
-            self._unwatch()
-            self.has_ended.set()
+            self.replace()
+
+    def replace(self) -> None:
+        """The next `load` starts a new process beside the running one, which the new one ends. Raises: OSError."""
+        for name in (LOCK, SOCKET):
+            (self._directory / name).unlink(missing_ok=True)
+        self._unwatch()
+        self.has_ended.set()
 
     async def kill(self) -> None:
         if self._pidfd is not None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic
@@ -60,6 +61,7 @@ class NodeIngress:
         self._table = self._process.stored() if settings.enabled else Table()
         self._given: Table | None = None
         self._caddy = self._table.settings.caddy
+        self._stamp = self._table.caddy_stamp
         self._changed = Signal()
         self._report = IngressReport(
             http_port=settings.http_port, https_port=settings.https_port, public_ports=settings.public_ports
@@ -143,9 +145,10 @@ class NodeIngress:
         if table is self._given and process.is_stored and not process.has_ended.is_set():
             report = await process.status()
         else:
-            # a running Caddy must get new instances even while its package is being replaced
-            self._caddy = program or self._caddy
-            full = replace(table, settings=replace(self._settings, caddy=self._caddy))
+            self._choose_program(program)
+            full = replace(
+                table, settings=replace(self._settings, caddy=self._caddy), caddy_stamp=self._stamp
+            )
             report, self._given = await process.load(full), table
             if not table.is_needed:
                 await self._end_predecessors()
@@ -161,6 +164,21 @@ class NodeIngress:
             errors=report.errors,
             hanging=report.hanging,
         )
+
+    def _choose_program(self, program: str | None) -> None:
+        """Another Caddy takes over from the running one. Raises: OSError."""
+        if program is None:
+            # a running Caddy must get new instances even while its package is being replaced
+            if self._stamp and self._given is None:
+                log.warning("there is no program %r, so %s stays in use", self._settings.caddy, self._caddy)
+            return
+        facts = os.stat(program)
+        stamp = f"{facts.st_size} {facts.st_mtime_ns}"
+        # a file that is replaced takes effect with a restart of the agent, and not in the middle of a deployment
+        if program != self._caddy or (stamp != self._stamp and self._given is None):
+            self._process.replace()
+            self._caddy = program
+            self._stamp = stamp
 
     def _count(self, report: Report) -> None:
         if report.crash not in ("", self._report.problem):

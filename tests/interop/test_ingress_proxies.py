@@ -102,6 +102,18 @@ def test_only_listed_proxies_can_name_the_client(machines):
     claims = {"X_Forwarded_For": "192.0.2.7", "X_Forwarded_Proto": "https"}
     assert Browser(http_proxy, node).wait(**claims)["X-Real-Ip"] == "192.0.2.7"
     assert Browser(desk, node).once(**claims)["location"] == f"https://{SHOP}:8443/"
+    chains = {
+        "::ffff:192.0.2.7": 200,
+        "unknown, 192.0.2.7:4711": 200,
+        f"fd00::1, fd00::2,192.0.2.7, {http_proxy.ip}": 200,
+        "192.0.2.7, unknown": 403,
+        "192.0.2.7, [fd00::1]:80": 403,
+        f"192.0.2.7, unix:, {http_proxy.ip}": 403,
+    }
+    for chain, status in chains.items():
+        assert Browser(http_proxy, node).once(**claims | {"X_Forwarded_For": chain})["status"] == status, (
+            chain
+        )
     ca = node.as_root("ingress", "ca")
     for machine, headers in ((desk, claims), (tcp_proxy, claims), (http_proxy, {})):
         assert Browser(machine, node, ca=ca).once(**headers)["status"] == 403

@@ -1,7 +1,10 @@
 """How requests reach instances, with the installer's Caddy and with the distribution's."""
 
 import json
+import shutil
 import signal
+import socket
+import ssl
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +18,7 @@ from websockets.sync.client import connect
 from tests.interop.conftest import installed
 from tests.released import sources
 from tests.support.harness import wait_for
-from tests.support.ingress import APP, Browser, Load, Pebble, certificate, form_cluster, routed
+from tests.support.ingress import APP, Browser, Load, Pebble, certificate, form_cluster, on, routed
 from tests.support.members import machines
 
 __all__ = ["machines"]
@@ -120,10 +123,11 @@ def test_a_sticky_client_keeps_its_version_beside_a_canary(machines, caddy):
     node, *_, desk = machines
     form_cluster(node, caddy=caddy)
     route = f'{PLAIN}sticky = "cookie"\ncanary_percent = 50'
+    browser = Browser(desk, node)
+    sessions = []
     for version in "12":
         run(node, routed(route=route, count=2, version=version, update="canary = 1"))
-    browser = Browser(desk, node)
-    sessions = [browser.once() for _ in range(60)]
+        sessions += [browser.once() for _ in range(40)]
     assert {session["version"] for session in sessions} == {"1", "2"}
     for session in sessions:
         assert browser.once(Cookie=session["cookie"])["alloc"] == session["alloc"]
@@ -171,7 +175,7 @@ def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_
             node.restart_agent(meanwhile=lambda: None)
             wait_for("the handover", lambda: f"pid={old.pid}," not in node.shell("ss", "-ltnp"), 90)
             load.next(50)
-        # a request can meet the end of its idle connection
+        # with the Caddy of 0.4, a request can meet the end of its idle connection
         assert len(load.failed) <= 1 and "Refused" not in str(load.failed)
         assert by_address.once("/.encamp/health")["status"] == 200
         upload.send(b"b")
@@ -179,3 +183,69 @@ def test_an_upgrade_keeps_the_ports_open_and_lets_connections_end(machines, tmp_
         websocket.send("still there")
         assert websocket.recv(10) == "still there"
     wait_for("the end of the old Caddy", lambda: not old.is_running() or old.status() == "zombie", 60)
+
+
+@pytest.mark.long
+def test_another_caddy_takes_over_with_open_ports(machines):
+    node, *_, desk = machines
+    program = node.home / "caddy"
+    program.symlink_to(shutil.which("caddy"))
+    form_cluster(node, caddy=program)
+    run(node, routed(route=PLAIN))
+    program.unlink()
+    program.symlink_to(installed("caddy"))
+    with Load(Browser(desk, node)) as load:
+        node.restart_agent(meanwhile=lambda: None)
+        wait_for("the header of a newer Caddy", lambda: "Via" in load.next(1)[0], 90)
+    assert not load.failed
+
+
+def test_no_header_gives_the_service_another_path_or_client(machines, caddy):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    run(node, routed(route=PLAIN + 'path = "/a"'))
+    names = (
+        "SCRIPT_NAME PATH_INFO X-Original-URL X_Rewrite-Url X_Forwarded_For x-forwarded_for X_FORWARDED-PREFIX "
+        "X_Real_Ip X-Real_IP X_Real-Ip True-Client-IP X-Client-IP Client-IP"
+    )
+    with closing(Browser(desk, node)) as browser:
+        browser.request("GET", "/a", headers=dict.fromkeys(names.split(), "forged") | {"Api_key": "mine"})
+        seen = json.load(browser.getresponse())
+    assert "forged" not in str(seen)
+    assert (seen["Api_key"], seen["True-Client-Ip"]) == ("mine", desk.ip)
+
+
+class DistantBrowser(Browser):
+    """Its packets take a while, so that a reload meets it in a handshake, or between two requests."""
+
+    def connect(self):
+        sock = on(self.desk, lambda: socket.create_connection((self.node.ip, 443), self.timeout))
+        time.sleep(0.15)  # sleep: the latency of the network
+        self.sock = ssl.create_default_context(cadata=self.ca).wrap_socket(sock, server_hostname=self.host)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("address", ["", "10.46.0.1"])
+def test_the_new_routes_of_another_job_cost_no_request(machines, caddy, address):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy, settings=f'address = "{address}"')
+    run(node, routed(route='tls = "cluster"'))
+    ca = node.as_root("ingress", "ca")
+    visitor = DistantBrowser(desk, node, ca=ca)
+    visitor.ask = lambda body: DistantBrowser(desk, node, ca=ca).once(body=body)
+    with Load(visitor) as new, Load(DistantBrowser(desk, node, ca=ca)) as kept:
+        for number in range(8):
+            run(node, routed("other", PLAIN, host=f"n{number}.example.com"))
+    print(len(new.seen), len(kept.seen), "requests")
+    assert not new.failed + kept.failed
+
+
+@pytest.mark.long
+def test_idle_websockets_keep_no_requests_from_their_instance(machines, caddy):
+    node, *_, desk = machines
+    form_cluster(node, caddy=caddy)
+    run(node, routed(route=PLAIN, count=2))
+    chat = Browser(desk, node)
+    chat.connect()
+    with connect("ws://shop.example.com", sock=chat.sock, ping_interval=None, close_timeout=0):
+        assert len({Browser(desk, node).once()["alloc"] for _ in range(40)}) == 2

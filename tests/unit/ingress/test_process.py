@@ -38,7 +38,9 @@ async def respond(wire, age_s=0, **pools):
 
 def test_silent_machines_are_avoided_unless_all_are_and_canaries_get_only_their_share():
     def pick(*silent, canaries=False):
-        return chosen([A, B, CANARY], {each.address: 9 for each in silent}, canaries=canaries)
+        return chosen(
+            [A, B, CANARY], {each.address: 9 for each in silent}, subset="canary-" if canaries else ""
+        )
 
     assert (pick(), pick(A), pick(A, B)) == ([A, B], [B], [A, B])
     assert (pick(canaries=True), pick(CANARY, canaries=True)) == ([CANARY], [A, B])

@@ -39,7 +39,7 @@ class World:
         for _ in range(2 * seconds):
             self.outliers.observe(self.table.config.frontends, **names)
             await asyncio.sleep(0.5)
-        return set(self.outliers.ejected)
+        return set(filter(self.outliers.is_ejected, NAMES))
 
 
 @pytest.fixture
@@ -85,3 +85,15 @@ async def test_a_short_stall_moves_no_sticky_client(world):
     world.silent = {A}
     assert not await world.ejected_after(9, busy=[A])
     assert await world.ejected_after(3, busy=[A]) == {A}
+
+
+async def test_an_instance_that_responds_only_to_probes_is_ejected_for_longer_and_longer(world):
+    assert not await world.ejected_after(10, abandoned=[A, B])
+    assert await world.ejected_after(2, abandoned=[A], responded=[B]) == {A}
+    assert not await world.ejected_after(30, responded=[B])
+    assert not world.outliers.hanging()
+    await world.ejected_after(1, abandoned=[A])
+    assert await world.ejected_after(55) == {A}
+    assert world.outliers.hanging()
+    assert not await world.ejected_after(6, responded=[A])
+    assert not world.outliers.hanging()

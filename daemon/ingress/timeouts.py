@@ -1,0 +1,78 @@
+"""Finds the instances that respond to probes but not to clients, as with an exhausted database pool. Pure.
+
+Theory: only a client's request can show that such an instance has recovered. So it is ejected for a time, which doubles
+whenever its next request fails too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from daemon.model.ingress import Upstream
+
+_IN_A_ROW = 3
+_FIRST_S, _LONGEST_S = 30.0, 300.0
+_KEPT_S = 2 * _LONGEST_S
+
+
+@dataclass
+class _Series:
+    """The timeouts of an instance since its last response."""
+
+    count: int = 0
+    last_s: float = 0.0
+    #: another instance has responded meanwhile, so the cause is not one that all share.
+    is_alone: bool = False
+    ejection_s: float = 0.0
+    until_s: float = 0.0
+
+
+class Timeouts:
+    """A timeout is a request that its client has given up without any response."""
+
+    def __init__(self) -> None:
+        self._series: dict[Upstream, _Series] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._series)
+
+    def observe(
+        self,
+        pool: Sequence[Upstream],
+        responded: Collection[Upstream],
+        timed_out: Collection[Upstream],
+        now_s: float,
+    ) -> None:
+        """`responded` and `timed_out`: instances of this pool, since the last call."""
+        for instance in pool:
+            if instance in responded:
+                self._series.pop(instance, None)
+                continue
+            series = self._series.get(instance, _Series())
+            series.is_alone |= bool(responded)
+            # an instance can be in several pools
+            if instance not in timed_out or now_s <= max(series.until_s, series.last_s):
+                continue
+            self._series[instance] = series
+            series.count += 1
+            series.last_s = now_s
+            if series.count >= _IN_A_ROW and series.is_alone:
+                series.ejection_s = min(2 * series.ejection_s or _FIRST_S, _LONGEST_S)
+                series.until_s = now_s + series.ejection_s
+                series.is_alone = False
+
+    def forget(self, instance: Upstream) -> None:
+        self._series.pop(instance, None)
+
+    def expire(self, now_s: float) -> None:
+        self._series = {
+            each: series for each, series in self._series.items() if series.last_s > now_s - _KEPT_S
+        }
+
+    def is_ejected(self, instance: Upstream, now_s: float) -> bool:
+        return instance in self._series and now_s < self._series[instance].until_s
+
+    def repeated(self) -> set[Upstream]:
+        """The instances that have failed again after an ejection."""
+        return {instance for instance, series in self._series.items() if series.ejection_s > _FIRST_S}
