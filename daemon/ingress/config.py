@@ -54,7 +54,7 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
     secure: list[Json] = []
     for frontend, match, rules in _rules(config, site):
         route = frontend.route
-        if route.host in secure_hosts:
+        if route.host in secure_hosts or settings.trusted_proxies:
             secure += _logged(route, *rules)
         if route.tls != NO_TLS and route.redirect_http:
             unencrypted = match if ended_tls is None else match | {"not": [ended_tls]}

@@ -88,7 +88,9 @@ def ended_tls(site: Site) -> Json | None:
     """Matches the requests that have reached a trusted proxy by HTTPS."""
     if not _trusts_headers(site):
         return None
-    return _peer_in(site.settings.trusted_proxies) | {"header": {"X-Forwarded-Proto": ["https"]}}
+    # Traefik writes `wss` for a WebSocket, and some chains of proxies write a list
+    scheme = {"header_regexp": {"X-Forwarded-Proto": {"pattern": "(?i)^(https|wss)(,|$)"}}}
+    return _peer_in(site.settings.trusted_proxies) | scheme
 
 
 def request_headers(prefix: str, site: Site) -> Json:

@@ -102,6 +102,8 @@ def test_only_listed_proxies_can_name_the_client(machines):
     claims = {"X_Forwarded_For": "192.0.2.7", "X_Forwarded_Proto": "https"}
     assert Browser(http_proxy, node).wait(**claims)["X-Real-Ip"] == "192.0.2.7"
     assert Browser(desk, node).once(**claims)["location"] == f"https://{SHOP}:8443/"
+    for scheme, status in (("wss", 200), ("HTTPS,http", 200), ("http", 308)):
+        assert Browser(http_proxy, node).once(**claims | {"X_Forwarded_Proto": scheme})["status"] == status
     chains = {
         "::ffff:192.0.2.7": 200,
         "unknown, 192.0.2.7:4711": 200,
