@@ -47,6 +47,10 @@ def _no_node(folder: str, settings: Mapping[str, Any]) -> str:
     return ""
 
 
+def _no_job(name: str) -> Job | None:
+    return None
+
+
 class Deployed(NamedTuple):
     """What a cluster has of a project."""
 
@@ -84,6 +88,29 @@ class Edition(NamedTuple):
     registered: Mapping[str, Registered] = MappingProxyType({})
     mounted_at: Mapping[str, tuple[str, ...]] = MappingProxyType({})
     find_node: FindNode = _no_node
+    #: finds another job of the project's namespace.
+    find_job: Callable[[str], Job | None] = _no_job
+
+    def other_owner(self, project: str, volume: str) -> str:
+        """The project whose volume has this generated name too, as `app-db` with `data` and `app` with `db-data`."""
+        if volume not in self.volumes or _has_own_volume(self.job, volume):
+            return ""
+        creators = {place.partition(" ")[0] for place in self.mounted_at.get(volume, ())}
+        if project in creators:
+            return ""
+        prefixes = {volume[:at] for at, letter in enumerate(volume) if letter == "-"}
+        for name in sorted(prefixes - {project}):
+            if name in creators or _has_own_volume(self.find_job(name), volume):
+                return name
+        return ""
+
+
+def _has_own_volume(job: Job | None, volume: str) -> bool:
+    return job is not None and any(
+        request.source == volume == f"{job.id}-{label}"
+        for group in job.task_groups
+        for label, request in group.volumes.items()
+    )
 
 
 def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) -> Edition:
@@ -119,6 +146,7 @@ def choose(project: Project, look_up: LookUp | None, found: list[Diagnostic]) ->
             registered=deployed.registered,
             mounted_at=deployed.mounted_at,
             find_node=deployed.find_node,
+            find_job=lambda name: look_up(plain.get("namespace", ""), name).job,
         )
         advice = advice if level >= SINCE else f"upgrade all agents; then, {advice}"
     if chosen.number == 1:

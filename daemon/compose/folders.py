@@ -113,6 +113,9 @@ class Homes:
         self._copies = {
             target for group in groups for task in group.tasks for target, _ in writable_copies(task)
         }
+        self._in_volumes = {
+            mount.destination for group in groups for task in group.tasks for mount in task.volume_mounts
+        }
         self.by_path: dict[Path, Home] = {}
         for mount in self._mounts:
             project.files.exists(mount.values["local"], mount.entry.range)
@@ -124,6 +127,10 @@ class Homes:
         """Outer paths come first."""
         for path in (*reversed(mount.path.parents), mount.path):
             if home := self.by_path.get(path) or self._existing(mount, path):
+                if path != mount.path and self._was_separate(mount, home):
+                    message = f"{home.path} does not show what services write to {mount.values['source']}"
+                    mount.service.warn(mount.entry, message)
+                    continue
                 if path != mount.path:
                     self._check_nested(mount, home)
                 return home
@@ -186,10 +193,14 @@ class Homes:
 
     def _seeded(self, mount: RelativeMount, path: Path, name: str) -> Home:
         if self._fits(mount, path):
+            if link := next(filter(Path.is_symlink, path.rglob("*")), None):
+                message = f'the link {link.relative_to(path)} becomes a copy in the volume "{name}"'
+                mount.service.warn(mount.entry, message, "a project that is mounted in place keeps its links")
             return Home(path, name, Filling.SEED)
-        message = (
-            f'{mount.values["source"]} cannot be sent with a job, so the volume "{name}" gets it only once'
+        effect = (
+            "gets none of your edits and new files" if name in self._edition.volumes else "gets it only once"
         )
+        message = f'{mount.values["source"]} cannot be sent with a job, so the volume "{name}" {effect}'
         mount.service.warn(mount.entry, message, "mount the files that you edit on their own")
         return Home(path, name, Filling.UPLOAD)
 
@@ -211,8 +222,20 @@ class Homes:
         self._sent_bytes, self._sent_files = size, count
         return True
 
+    def _has_own_volume(self, mount: RelativeMount) -> bool:
+        return any(
+            name(self._project, mount.path) in self._edition.volumes for name in (volume_name, seeded_name)
+        )
+
+    def _was_separate(self, mount: RelativeMount, outer: Home) -> bool:
+        """Version 0.4 gave an empty folder its own volume, even inside a folder of which the service had a copy."""
+        was_copy = any(
+            each.path == outer.path and each.values["target"] in self._copies for each in self._mounts
+        )
+        return self._has_own_volume(mount) and (was_copy or outer.volume in self._edition.volumes)
+
     def _check_nested(self, mount: RelativeMount, outer: Home) -> None:
-        own = {name(self._project, mount.path) for name in (volume_name, seeded_name)} & self._edition.volumes
+        own = self._has_own_volume(mount)
         is_left_out = outer.filling is Filling.NONE and has_files(mount.path) and not self._adopts
         if own or (is_left_out and outer.volume not in self._edition.volumes) or not self._edition.is_current:
             advice = (
@@ -220,3 +243,6 @@ class Homes:
             )
             message = f"{mount.values['source']} is inside {outer.path}, which becomes a volume"
             mount.service.error(mount.entry, message, advice)
+        elif is_left_out and self._in_volumes and mount.values["target"] not in self._in_volumes:
+            message = f'{mount.values["source"]} would not reach the service: its folder is the volume "{outer.volume}"'
+            mount.service.error(mount.entry, message, "move it out of that folder")

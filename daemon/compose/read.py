@@ -112,12 +112,21 @@ def _update(
         )
         advice = f"this once, run `encamp job stop {shlex.quote(project.name)}` first; the files are kept"
         return ComposeResult(None, (error(message, None, suggestion=advice),), JobSource())
+    if result.job is not None and (collisions := list(_collisions(project.name, result.needs, edition))):
+        return ComposeResult(None, ordered(collisions), JobSource())
     if result.job is None or options.discards:
         return result
     result.needs.covered = covered(result.job, edition)
     advice = "undo that change; or copy the data yourself, and run `encamp job run -discard`"
     refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
     return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
+
+
+def _collisions(project: str, needs: Needs, edition: Edition) -> Iterator[Diagnostic]:
+    for volume in needs.generated_names:
+        if owner := edition.other_owner(project, volume):
+            advice = f"give this project's volume another `name`; to share the data, set `name: {volume}`"
+            yield error(f'the volume "{volume}" belongs to the project "{owner}"', None, suggestion=advice)
 
 
 def _replaces(before: Job, after: Job) -> bool:

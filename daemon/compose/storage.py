@@ -40,6 +40,8 @@ class Needs:
 
     #: name of a host volume -> whether it may be created.
     volumes: dict[str, bool] = field(default_factory=dict)
+    #: the volumes that are named `PROJECT-NAME`, because the file gives them no `name`.
+    generated_names: set[str] = field(default_factory=set)
     #: path of a variable -> its items.
     variables: dict[str, dict[str, str]] = field(default_factory=dict, repr=False)
     sent_bytes: int = 0
@@ -148,6 +150,9 @@ class Storage:
                 else f"this mount of the type {kind} is not supported"
             )
             forms.refuse(entry, what, "use a named volume, or an absolute path on the node")
+        elif "local" not in mount and self._is_in_folder(source, mount):
+            inner = os.path.relpath(source, needs.place.directory)
+            self._in_place(entry, mount | {"local": os.path.join(service.project.folder, inner)})
         elif "local" not in mount:
             self._host_path(entry, source, mount)
         elif needs.place.directory or needs.place.volume:
@@ -156,6 +161,13 @@ class Storage:
             self._in_volume(entry, mount, volume)
         else:
             self._sent(entry, mount)
+
+    def _is_in_folder(self, source: str, mount: dict[str, Any]) -> bool:
+        """Whether an absolute path, such as `${PWD}/data`, must be backed up and restored with the project's folder."""
+        place = self.needs.place
+        if not (place.volume and place.directory) or mount.get("bind", {}).get("propagation"):
+            return False
+        return Path(os.path.normpath(source)).is_relative_to(place.directory)
 
     def _in_place(self, entry: Value, mount: dict[str, Any]) -> None:
         place = self.needs.place
@@ -264,6 +276,8 @@ class Storage:
             self._own_name(declared) or (f"{self.service.project.name}{dash}{label}" if is_own else label)
             for dash in "-_"
         )
+        if name != source:
+            self.needs.generated_names.add(name)
         self._use(entry, mount, (label, name, source), is_own=is_own, populate=not options.get("nocopy"))
         if options.get("subpath"):
             self.blocks[-1][2].update(subpath=os.path.normpath(options["subpath"]), populate=None)
@@ -275,6 +289,9 @@ class Storage:
         is_known = declared.get("driver", "local") == "local" and not mount.get("volume", {}).get("subpath")
         if is_known and options.get("o") == "bind" and options.get("device", "").startswith("/"):
             self._host_path(entry, options["device"], mount | {"bind": {"create_host_path": False}})
+        elif is_known and options.get("o") == "bind" and options.get("device"):
+            advice = f"use an absolute one, or mount `{options['device']}:{mount['target']}`"
+            forms.refuse(entry, f'the device of the volume "{mount["source"]}" is a relative path', advice)
         elif is_known and options.get("type") in ("nfs", "nfs4", "cifs") and options.get("device"):
             # the engine ignores new options for a name that it knows
             name = f"encamp-share-{hashlib.sha256(json.dumps(options, sort_keys=True).encode()).hexdigest()[:16]}"

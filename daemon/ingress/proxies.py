@@ -21,9 +21,11 @@ _FORGED = (
     "X_real_ip",
     "X_real-Ip",
     "X-Real_ip",
+    "*client_ip",
+    "*_client-ip",
 )
 #: common libraries prefer these to X-Forwarded-For.
-_OTHER_ADDRESSES = ("Client-Ip", "X-Client-Ip", "True-Client-Ip")
+_OTHER_ADDRESSES = ("Client-Ip", "X-Client-Ip", "True-Client-Ip", "X-Cluster-Client-Ip")
 #: Caddy skips an entry that it cannot read, such as `unknown`, and takes the one before, which the client has written.
 _IPV4, _IPV6 = r"[0-9]+(\.[0-9]+)+(:[0-9]+)?", r"[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:.]*"
 _HAS_UNREADABLE_ENTRY = {

@@ -206,7 +206,7 @@ def test_no_header_gives_the_service_another_path_or_client(machines, caddy):
     run(node, routed(route=PLAIN + 'path = "/a"'))
     names = (
         "SCRIPT_NAME PATH_INFO X-Original-URL X_Rewrite-Url X_Forwarded_For x-forwarded_for X_FORWARDED-PREFIX "
-        "X_Real_Ip X-Real_IP X_Real-Ip True-Client-IP X-Client-IP Client-IP"
+        "X_Real_Ip X-Real_IP X_Real-Ip True-Client-IP X-Client-IP Client-IP True_Client_IP X_Client-IP"
     )
     with closing(Browser(desk, node)) as browser:
         browser.request("GET", "/a", headers=dict.fromkeys(names.split(), "forged") | {"Api_key": "mine"})

@@ -78,6 +78,8 @@ class Folder:
     _left_out: list[Path] = field(default_factory=list, init=False)
     #: the real paths that services write to, with their Compose files.
     _mounted: dict[Path, Path] = field(default_factory=dict, init=False)
+    #: the Compose project for which the name of a volume was generated.
+    _volume_owners: dict[Key, str] = field(default_factory=dict, init=False)
     _in_place: set[Path] = field(default_factory=set, init=False)
     #: the files and folders that have yielded no resource.
     _passed: list[Path] = field(default_factory=list, init=False)
@@ -354,6 +356,13 @@ class Folder:
 
             declared.local = result.needs
             warn_of_docker_volumes(self.session, result.needs)
+        for volume in result.needs.generated_names:
+            key = self._key("volume", declared.job.namespace, volume)._replace(region=declared.key.region)
+            owner = self._volume_owners.setdefault(key, declared.job.id)
+            if owner != declared.job.id and volume not in result.needs.existing:
+                raise InvalidInput(
+                    f'{file}: the project "{owner}" has a volume "{volume}" too; give one of the two another `name`'
+                )
         yield from needed(declared.job, result.needs, declared.key.region)
         yield declared
 

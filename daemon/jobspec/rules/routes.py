@@ -102,13 +102,22 @@ def _open_address(protected: Route, routes: tuple[Route, ...]) -> str | None:
     routes = routes[:_CLAIMS_MAX]
     for other in routes:
         # a protected route below the other one is the remedy that the warning suggests
-        if other.is_protected or not other.strips_prefix or protected.id.startswith(f"{other.id}/"):
+        if (
+            _is_as_strict(other, protected)
+            or not other.strips_prefix
+            or protected.id.startswith(f"{other.id}/")
+        ):
             continue
         address = other.id + protected.path.lower().rstrip("/")
         matching = [route for route in routes if f"{address}/".startswith(f"{route.id}/")]
         if max(matching, key=lambda route: len(route.id), default=None) is other:
             return address
     return None
+
+
+def _is_as_strict(route: Route, protected: Route) -> bool:
+    keeps_out = not protected.allow or (bool(route.allow) and set(route.allow) <= set(protected.allow))
+    return keeps_out and protected.basic_auth in ("", route.basic_auth)
 
 
 def check_route(route: Route, report: Report) -> None:

@@ -163,3 +163,49 @@ def test_a_migration_never_runs_before_the_copy_of_its_application_is_merged(tmp
     assert not read(
         tmp_path, text % 2, lambda *_: Deployed(replace(old, stop=True), 5, common_level=5)
     ).errors
+
+
+@pytest.mark.parametrize("is_purged", [False, True])
+@pytest.mark.parametrize(("declared", "is_refused"), [("{}", True), ("{name: p-db-data}", False)])
+def test_two_projects_share_a_volume_only_on_purpose(tmp_path, is_purged, declared, is_refused):
+    other = read(tmp_path, project("[data:/a]", "volumes: {data: {}}").replace("name: p", "name: p-db")).job
+
+    def look_up(_, name):
+        job = other if name == "p-db" and not is_purged else None
+        records = {"p-db-data": ("p-db app /a",)} if is_purged else {}
+        return Deployed(job, 5, volumes=frozenset({"p-db-data"}), common_level=5, mounted_at=records)
+
+    result = read(tmp_path, project("[db-data:/a]", f"volumes: {{db-data: {declared}}}"), look_up)
+    assert ('belongs to the project "p-db"' in render(result.errors)) == is_refused
+
+
+def test_a_volume_inside_a_former_copy_stays_through_updates(tmp_path):
+    def run(job, level, *volumes):
+        text = project(f"[./conf:/conf, ./conf/db:/db, /v{len(volumes)}]", "--- conf/a\nx\n")
+        deployed = Deployed(job, level, volumes=frozenset(volumes), common_level=level)
+        return canonicalize(read(tmp_path, text, lambda *_: deployed).job)
+
+    first = run(run(None, 4), 5, "p.conf.db")
+    for job in (first, run(first, 5, "p.conf.db", "p.conf..seeded")):
+        mounts = {mount.destination: mount.volume for mount in job.task_groups[0].tasks[0].volume_mounts}
+        assert mounts == {"/conf": "p.conf..seeded", "/db": "p.conf.db"}
+
+
+def test_an_absolute_path_in_the_folder_is_a_part_of_its_volume(tmp_path):
+    deployed = Deployed(None, 5, common_level=5, find_node=lambda *_: "node")
+    job = read(tmp_path, project(f"[./conf:/conf, {tmp_path}/data:/data]"), lambda *_: deployed).job
+    assert [mount.subpath for mount in job.task_groups[0].tasks[0].volume_mounts] == ["conf", "data"]
+
+
+def test_a_new_file_in_a_folder_that_is_a_volume_is_refused(tmp_path):
+    job = canonicalize(read(tmp_path, project("[./data:/data]")).job)
+    deployed = Deployed(job, 5, volumes=frozenset({"p.data"}), common_level=5)
+    text = project("[./data:/data, ./data/cfg:/cfg:ro]", "--- data/cfg\nx\n")
+    assert "would not reach the service" in render(read(tmp_path, text, lambda *_: deployed).errors)
+
+
+def test_a_link_that_becomes_a_copy_causes_a_warning(tmp_path):
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/link").symlink_to("a")
+    result = read(tmp_path, project("[./conf:/conf]", "--- conf/a\nx\n"))
+    assert "link becomes a copy" in render(result.warnings)

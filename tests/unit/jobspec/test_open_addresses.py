@@ -13,6 +13,7 @@ ALLOW, STRIP = 'allow = ["192.0.2.0/24"]', "strip_path = true"
     ("routes", "warns"),
     [
         ({"/admin": ALLOW, "/app": STRIP}, True),
+        ({"/admin": ALLOW, "/app": f'{STRIP}\nbasic_auth = "users"'}, True),
         ({"/admin": ALLOW, "/app": ""}, False),
         ({"/admin": ALLOW, "/app": f"{STRIP}\n{ALLOW}"}, False),
         ({"/admin": ALLOW, "/app": STRIP, "/app/admin": ALLOW}, False),

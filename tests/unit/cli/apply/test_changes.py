@@ -102,3 +102,15 @@ def test_an_included_compose_file_is_no_project_of_its_own(apply, regions):
     )
     assert len(regions.job("home").task_groups) == 2 and regions.job("web") is None
     assert 'job "db" is not pruned' in said, "it may have the data"
+
+
+def test_two_new_projects_do_not_get_the_same_volume(apply, regions):
+    text = "{{name: {0}, services: {{a: {{image: 'a:1', volumes: ['{1}:/a']}}}}, volumes: {{{1}: {{}}}}}}"
+    said = apply(
+        "-detach",
+        code=1,
+        a_compose_yaml=text.format("app", "db-data"),
+        b_compose_yaml=text.format("app-db", "data"),
+    )
+    assert 'has a volume "app-db-data" too' in said
+    assert regions.job("app") is None
