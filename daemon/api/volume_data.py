@@ -66,7 +66,10 @@ Digests = Annotated[dict[Text, Annotated[str, Meta(max_length=64)]], Meta(max_le
 
 
 class SeedRequest(VolumeWrite, frozen=True, kw_only=True):
-    """Compare a seed with its volume. `wins`: whether it replaces the files that conflict; None: only look."""
+    """Compare a seed with its volume. `wins`: whether it replaces the files that conflict; None: only look.
+
+    Without `digests` and `hidden`, the node only checks that a task could get the volume.
+    """
 
     digests: Digests = {}
     wins: bool | None = None

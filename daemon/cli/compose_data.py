@@ -16,11 +16,12 @@ from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.node_list import NODE_LIST
 from daemon.api.nodes import NODE_GET
 from daemon.api.volume_data import VOLUME_CHECK_SEED
+from daemon.api.volumes import VOLUME_GET
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.compose.storage import Needs
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import Job
 from daemon.model.seeds import DATA, sent_digests
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, identity_of
@@ -92,8 +93,22 @@ def _check_covered(session: Session, job: Job, needs: Needs) -> None:
             )
 
 
+def _check_folder(session: Session, job: Job, needs: Needs) -> None:
+    """Running containers keep a folder that was moved or replaced, but their successors could not start."""
+    if needs.deployed and needs.place.volume in needs.existing and needs.place.volume in needs.volumes:
+        try:
+            # an update must stay possible while the node is away
+            with suppress(PermissionDenied, Unavailable):
+                volume = session.call(VOLUME_GET, id=needs.place.volume, namespace=job.namespace).volume
+                if session.call(NODE_GET, id=volume.node_id).node.status == NodeStatus.READY:
+                    session.call(VOLUME_CHECK_SEED, id=volume.id, namespace=job.namespace)
+        except Conflict as error:
+            raise Conflict(f'the job "{job.id}" was not updated: {error.message}') from None
+
+
 def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> None:
     """Raises Conflict if a service has changed a file that was edited here too. `winner`: `folder` or `service`."""
+    _check_folder(session, job, needs)
     _check_covered(session, job, needs)
     deployed = _seeds(needs.deployed_job) if needs.deployed_job is not None else {}
     files = []

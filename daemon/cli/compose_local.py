@@ -89,7 +89,7 @@ def require_settings(session: Session, job: Job, needs: Needs, node: Node | None
     for task in changed:
         with suppress(ConfigError):
             configs.append(decode(DockerConfig, task_of(task.config).config))
-    if not missing_settings(configs, DockerSettings()):
+    if not missing_settings(configs, DockerSettings(), needs.link_targets):
         return
     lacking = {}
     with suppress(PermissionDenied):
@@ -98,7 +98,7 @@ def require_settings(session: Session, job: Job, needs: Needs, node: Node | None
             if GRANTS_ATTRIBUTE not in each.attributes:
                 return
             settings = msgspec.json.decode(each.attributes[GRANTS_ATTRIBUTE], type=DockerSettings)
-            lacking[each.name] = missing_settings(configs, settings)
+            lacking[each.name] = missing_settings(configs, settings, needs.link_targets)
     names = sorted((name for name in lacking if lacking[name]), key=lambda name: len(lacking[name]))
     if not names:
         return

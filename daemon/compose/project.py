@@ -136,6 +136,8 @@ class Project:
     folder: str
     #: the files that Compose would merge into it. They often have its volumes and ports.
     unread: tuple[str, ...]
+    #: the services that are left out, each with a profile that would enable it.
+    disabled: Mapping[str, str]
 
     def section(self, name: str) -> dict[str, Value]:
         """The services, the volumes, and so on."""
@@ -180,8 +182,13 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     if not services:
         advice = "a Compose file has `services:`, and -profile enables those that have profiles"
         raise DiagnosticError(error("the project has no services", source.whole(), suggestion=advice))
+    disabled = {
+        label: service.plain()["profiles"][0]
+        for label, service in entries(whole, "services").items()
+        if label not in services
+    }
     whole.data["services"].data = services
-    return Project(name, whole, environment, files, folder, unread)
+    return Project(name, whole, environment, files, folder, unread, disabled)
 
 
 def _unread_files(name: str, overrides: Sequence[str], environment: Mapping[str, str]) -> tuple[str, ...]:

@@ -91,6 +91,7 @@ def _update(
     project: Project, edition: Edition, options: Options, name: str, found: list[Diagnostic]
 ) -> ComposeResult:
     """The job that follows the deployed one."""
+    found = [*found, *_stopped_by_profiles(project, edition.job)]
     result = _converted(project, edition, options, name, list(found))
     before = edition.job
     if (
@@ -120,6 +121,15 @@ def _update(
     advice = "undo that change; or copy the data yourself, and run `encamp job run -discard`"
     refusals = [error(text, None, suggestion=advice) for text in abandoned(result.job, result.needs, edition)]
     return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
+
+
+def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagnostic]:
+    groups = before.task_groups if before is not None and not before.stop else ()
+    for name, profile in project.disabled.items():
+        if any(group.count and not group.once and group.task(name) for group in groups):
+            message = f'this stops the service "{name}", because its profile is not enabled'
+            advice = f"to keep it, add -profile {shlex.quote(profile)}, or set COMPOSE_PROFILES in .env"
+            yield warning(message, None, suggestion=advice)
 
 
 def _collisions(project: str, needs: Needs, edition: Edition) -> Iterator[Diagnostic]:

@@ -48,6 +48,8 @@ class Needs:
     sent_files: int = 0
     builds: list[Build] = field(default_factory=list)
     host_paths: set[str] = field(default_factory=set)
+    #: where mounted links lead out of a folder that is mounted in place.
+    link_targets: set[str] = field(default_factory=set)
     #: the volumes that the cluster has.
     existing: frozenset[str] = frozenset()
     #: the tasks of the deployed job by name; {} if there is none, or it is stopped.
@@ -190,10 +192,12 @@ class Storage:
             values["selinux_label"] = mount.get("bind", {}).get("selinux")
             self.blocks.append(("volume_mount", entry, values))
             self.needs.mounts[self.service.name, mount["target"]] = path
-            if not Path(os.path.realpath(mount["local"])).is_relative_to(
-                os.path.realpath(self.service.project.folder)
-            ):
+            real = os.path.realpath(mount["local"])
+            folder = os.path.realpath(self.service.project.folder)
+            if not Path(real).is_relative_to(folder):
                 self._warn_of_no_backup(entry, mount)
+                if folder == place.directory:
+                    self.needs.link_targets.add(real)
         elif place.directory:
             self._host_path(entry, path, mount)
         else:

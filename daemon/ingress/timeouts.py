@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 from daemon.model.ingress import Upstream
 
-_IN_A_ROW = 3
+#: the second number holds for a minute after a timeout at a working instance, which shows that some URL is slow.
+_IN_A_ROW, _IN_A_ROW_IF_USUAL, _USUAL_S = 3, 12, 60.0
 _FIRST_S, _LONGEST_S = 30.0, 300.0
 _KEPT_S = 2 * _LONGEST_S
 
@@ -33,6 +34,8 @@ class Timeouts:
 
     def __init__(self) -> None:
         self._series: dict[Upstream, _Series] = {}
+        #: when an instance has responded after a timeout.
+        self._refuted_s: dict[Upstream, float] = {}
 
     def __bool__(self) -> bool:
         return bool(self._series)
@@ -45,9 +48,11 @@ class Timeouts:
         now_s: float,
     ) -> None:
         """`responded` and `timed_out`: instances of this pool, since the last call."""
+        needed = _IN_A_ROW if self._refuted_s.keys().isdisjoint(pool) else _IN_A_ROW_IF_USUAL
         for instance in pool:
             if instance in responded:
-                self._series.pop(instance, None)
+                if self._series.pop(instance, None) or instance in timed_out:
+                    self._refuted_s[instance] = now_s
                 continue
             series = self._series.get(instance, _Series())
             series.is_alone |= bool(responded)
@@ -57,7 +62,7 @@ class Timeouts:
             self._series[instance] = series
             series.count += 1
             series.last_s = now_s
-            if series.count >= _IN_A_ROW and series.is_alone:
+            if series.count >= needed and series.is_alone:
                 series.ejection_s = min(2 * series.ejection_s or _FIRST_S, _LONGEST_S)
                 series.until_s = now_s + series.ejection_s
                 series.is_alone = False
@@ -66,6 +71,7 @@ class Timeouts:
         self._series.pop(instance, None)
 
     def expire(self, now_s: float) -> None:
+        self._refuted_s = {each: at_s for each, at_s in self._refuted_s.items() if at_s > now_s - _USUAL_S}
         self._series = {
             each: series for each, series in self._series.items() if series.last_s > now_s - _KEPT_S
         }

@@ -34,7 +34,9 @@ def grants_of(settings: DockerSettings) -> str:
     return msgspec.json.encode(changed).decode()
 
 
-def missing_settings(configs: Iterable[DockerConfig], settings: DockerSettings) -> dict[str, Any]:
+def missing_settings(
+    configs: Iterable[DockerConfig], settings: DockerSettings, link_targets: Iterable[str] = ()
+) -> dict[str, Any]:
     """The new values by their dotted keys. Lists include what is allowed already."""
     missing: dict[str, Any] = {}
 
@@ -67,6 +69,9 @@ def missing_settings(configs: Iterable[DockerConfig], settings: DockerSettings) 
     if "volumes.enabled" in missing:
         # the present ones still decide which projects are mounted in place
         missing["volumes.allowed_paths"] = list(settings.volumes.allowed_paths)
+    # `enabled` does not cover the target of a link in a volume
+    roots = settings.volumes.allowed_paths
+    extend("volumes.allowed_paths", roots, (path for path in link_targets if not _is_below(path, roots)))
     return missing
 
 

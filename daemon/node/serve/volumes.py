@@ -43,7 +43,7 @@ class VolumeEndpoints:
         from daemon.node.volumes import seeded
 
         def compare(path: str) -> list[str]:
-            if request.hidden:
+            if request.hidden or not request.digests:
                 return seeded.filled(path, request.hidden)
             with seeded.opened(path) as volume:
                 conflicts = volume.conflicts(request.digests)

@@ -269,6 +269,8 @@ class Backups:
             path = await self._path(member)
             await member.restic.restore(*sources[path], partial(self._note_progress, member))
             await in_thread(directories.unwrap, path)
+            if folder := self._volumes.project_folder(member.record):
+                await in_thread(directories.retarget_links, folder, path)
 
         await self._each(restore)
 

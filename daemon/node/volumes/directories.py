@@ -8,6 +8,7 @@ import stat
 from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 
 from daemon.model.directories import Directory
 from daemon.model.errors import Conflict
@@ -112,3 +113,29 @@ def unwrap(path: str) -> None:
         os.rename(names[0], unique := os.urandom(16).hex(), src_dir_fd=restored.fd, dst_dir_fd=root.fd)
         root.remove(_RESTORING)
         files.lift(root, unique)
+
+
+def retarget_links(folder: str, root: str) -> None:
+    """Keep the meaning of links in a copy of `folder` at `root`, which no task uses yet. Raises: OSError.
+
+    An absolute link into the folder would lead to the superseded data, and a relative one out of it to nothing.
+    """
+    for parent, folders, names in os.walk(root):
+        former_parent = os.path.join(folder, os.path.relpath(parent, root))
+        for link in filter(Path.is_symlink, (Path(parent, name) for name in (*folders, *names))):
+            text = os.readlink(link)
+            target = os.path.normpath(os.path.join(former_parent, text))
+            is_inside = Path(target).is_relative_to(folder)
+            if is_inside and os.path.isabs(text):
+                _replace_link(link, os.path.relpath(target, former_parent))
+            elif not is_inside and text.startswith("..") and os.path.exists(target):
+                _replace_link(link, target)
+
+
+def _replace_link(link: Path, target: str) -> None:
+    facts = link.lstat()
+    link.unlink()
+    link.symlink_to(target)
+    os.lchown(link, facts.st_uid, facts.st_gid)
+    with Folder.at(link.parent) as parent:
+        os.fsync(parent.fd)

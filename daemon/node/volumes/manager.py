@@ -47,6 +47,7 @@ from daemon.model.job import TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.volume import (
     DELETING,
+    FOLDER_SUFFIX,
     MKDIR,
     READY,
     RESTORE,
@@ -204,6 +205,15 @@ class VolumeManager:
     def record(self, storage_id: str) -> DynamicVolume:
         """Raises: Unavailable."""
         return self._known(storage_id).record
+
+    def project_folder(self, copy: DynamicVolume) -> str:
+        """The folder of a Compose project on this node whose place this copy takes, or ""."""
+        for record in (volume.record for volume in self._volumes.values()):
+            name = record.copy_of or record.name
+            is_folder = name.endswith(FOLDER_SUFFIX) and not record.plugin_id
+            if is_folder and (record.namespace, name) == (copy.namespace, copy.copy_of):
+                return record.host_path
+        return ""
 
     async def path(self, storage_id: str) -> str:
         """The directory of a volume. Raises: Unavailable, Conflict."""

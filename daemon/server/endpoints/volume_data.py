@@ -255,7 +255,7 @@ class VolumeDataEndpoints:
         """Pass on the node's comparison. Raises: InvalidInput."""
         volume = self._volume(request)
         suffix = ".anonymous" if request.hidden else SEEDED_SUFFIX
-        if not volume.name.endswith(suffix):
+        if (request.hidden or request.digests) and not volume.name.endswith(suffix):
             raise InvalidInput(f'volume "{volume.name}" has no such mount of a Compose project')
         if not all(path.split("/")[0] == DATA and ".." not in path.split("/") for path in request.digests):
             raise InvalidInput(f"the paths of a seed must be below {DATA}")

@@ -73,7 +73,10 @@ def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
         age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
         if age_s.isdecimal() and float(age_s) < _CAUSE_S and "no upstreams" not in error:
             return error[:200]
-    return next((rate.cause for rate in _rates(route_id, reports) if rate.cause), "they get a 5xx status")
+    return next(
+        (rate.cause for rate in _rates(route_id, reports) if rate.cause),
+        "they get a 5xx status, or no response",
+    )
 
 
 def _rates(route_id: str, reports: Sequence[IngressReport]) -> list[ErrorRate]:

@@ -242,3 +242,36 @@ def test_no_other_source_takes_the_place_of_data_unasked(agent, private_engine, 
     refusal = project.run(check=False).stderr
     assert '"shop-named"' in refusal and '"shop.store.anonymous"' in refusal
     project.run("-discard")
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, private_engine, tmp_path):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / "stacks/shop", ["./empty:/empty"])
+    folder = project.folder
+    (tmp_path / "stacks/shared").write_text("shared")
+    (folder / "near").symlink_to("../shared")
+    (folder / "far").symlink_to(tmp_path / "backups")
+    (folder / "own").symlink_to(folder / "settings")
+    project.mounts += ["./near:/near:ro", "./own:/own"]
+    project.settings = {"backup": {"target": "nas"}}
+    project.run()
+
+    project.mounts.append("./far:/far")
+    assert "Add this to its agent's configuration" in project.run(check=False).stderr
+    project.mounts.pop()
+    shutil.copytree(folder.rename(folder.with_name("old")), folder, symlinks=True)
+    project.version += 1
+    assert "volume accept" in project.run(check=False).stderr
+    assert project.shell("echo -n $VERSION") == "0"
+    agent.run("job", "stop", "shop", limit_s=60)
+    agent.run("volume", "accept", "shop..folder")
+    project.run()
+
+    agent.run("volume", "backup", "-job", "shop", limit_s=300)
+    for _ in range(2):
+        project.shell("echo later >/own/app.conf")
+        agent.run("volume", "restore", "-job", "shop", limit_s=300)
+        assert project.shell("cat /near /own/app.conf") == "shared0"

@@ -4,6 +4,7 @@ import pytest
 
 from daemon.compose.edition import META, Deployed
 from daemon.jobspec.diagnostics import render
+from daemon.model.defaults import canonicalize
 from daemon.model.job import Job
 from daemon.model.levels import newest_level
 from tests.support.compose_projects import PROJECTS, one, read
@@ -38,3 +39,10 @@ def test_edition_1_needs_nothing_that_the_last_release_lacks(tmp_path):
         assert not any({"cpus", "pull_policy"} & each.tasks[0].config.keys() for each in job.task_groups), (
             name
         )
+
+
+def test_a_run_without_a_profile_says_which_service_it_stops(tmp_path):
+    text = "services: {a: {image: 'a:1'}, b: {image: 'b:1', profiles: [%s]}}"
+    job = canonicalize(read(tmp_path, text % "").job)
+    result = read(tmp_path, text % "x", lambda *_: Deployed(job, 5))
+    assert 'stops the service "b"' in render(result.warnings)

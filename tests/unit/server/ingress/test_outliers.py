@@ -97,3 +97,9 @@ async def test_an_instance_that_responds_only_to_probes_is_ejected_for_longer_an
     assert world.outliers.hanging()
     assert not await world.ejected_after(6, responded=[A])
     assert not world.outliers.hanging()
+
+
+async def test_a_url_that_is_slow_everywhere_ejects_nothing(world):
+    await world.ejected_after(1, abandoned=[B], responded=[A])
+    for slow, quick in [(A, B), (B, A)] * 20:
+        assert not await world.ejected_after(3, abandoned=[slow], responded=[quick])
