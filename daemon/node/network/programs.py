@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import product
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -88,20 +88,21 @@ def forget_flows(bridge: Bridge, ports: Iterable[int]) -> None:
     The kernel remembers where such a flow leads as long as it lasts. Without the program conntrack, the client has to
     pause for two minutes, or to send from another port.
     """
-    if shutil.which("conntrack", path=_PATH):
-        for port, family in product(ports, ("ipv4", "ipv6") if bridge.subnet_ipv6 else ("ipv4",)):
+    if not shutil.which("conntrack", path=_PATH):
+        return
+    families = ("ipv4", "ipv6") if bridge.subnet_ipv6 else ("ipv4",)
+    wanted = set(map(str, ports))
+    for family in families:
+        flows = ("--family", family, "--proto", "udp")
+        used = wanted
+        # each call reads the kernel's whole table, so a range of ports would take minutes
+        if len(wanted) > 1:
+            with suppress(NetworkProblem):
+                used = wanted.intersection(re.findall(r"dport=(\d+)", run("conntrack", "--dump", *flows)))
+        for port in sorted(used):
             # it fails where there is no such flow
             with suppress(NetworkProblem):
-                run(
-                    "conntrack",
-                    "--delete",
-                    "--family",
-                    family,
-                    "--proto",
-                    "udp",
-                    "--orig-port-dst",
-                    str(port),
-                )
+                run("conntrack", "--delete", *flows, "--orig-port-dst", port)
 
 
 def filter_rules(family: str = "ip") -> str:
