@@ -16,6 +16,10 @@ class VolumePutRequest(Write, frozen=True, kw_only=True):
     is_new: bool = False
     #: the client does not know the `backup` block, so the stored one stays.
     keeps_backup: bool = False
+    #: a new volume without a node goes where this job has data in host paths.
+    job_id: str = ""
+    #: that job has data on a node, so the servers must not choose one.
+    needs_known_node: bool = False
 
 
 class VolumeDeleteRequest(Write, frozen=True, kw_only=True):

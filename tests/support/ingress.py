@@ -70,14 +70,13 @@ class Browser(http.client.HTTPConnection):
         self.desk, self.node, self.ca = desk, node, ca
 
     def connect(self):
-        sock = on(
-            self.desk, lambda: socket.create_connection((self.node.ip, 443 if self.ca else 80), self.timeout)
-        )
-        self.sock = (
-            ssl.create_default_context(cadata=self.ca).wrap_socket(sock, server_hostname=self.host)
-            if self.ca
-            else sock
-        )
+        self.sock = on(self.desk, socket.socket)
+        self.sock.settimeout(self.timeout)
+        # before it connects, because `wrap_socket` leaks a connection that was reset
+        if self.ca:
+            context = ssl.create_default_context(cadata=self.ca)
+            self.sock = context.wrap_socket(self.sock, server_hostname=self.host)
+        self.sock.connect((self.node.ip, 443 if self.ca else 80))
 
     def ask(self, path="/", body=None, **headers):
         """The status or the error, with what the application has seen."""

@@ -224,6 +224,8 @@ class HostVolume(Resource):
     upload: str = ""
     #: it takes over files from the project's allocations, even from stopped ones.
     inherits: bool = False
+    #: the project's `directory` will be registered on its node.
+    needs_known_node: bool = False
 
     def merged(self, other: HostVolume) -> HostVolume:
         """Of two declarations, a volume file wins. One that only adds a backup block leaves the rest to the project."""
@@ -298,7 +300,14 @@ class HostVolume(Resource):
             )
         spec = replace(spec, id=(found or spec).id)
         if found is None or not found.is_unfilled or not self.upload:
-            volume_command.put_host_volume(session, spec, self.key.namespace, is_new=found is None)
+            volume_command.put_host_volume(
+                session,
+                spec,
+                self.key.namespace,
+                is_new=found is None,
+                job_id=self.job_id,
+                needs_known_node=self.needs_known_node,
+            )
         if self.upload and (found is None or found.is_unfilled):
             from daemon.cli.compose_data import archive_of
             from daemon.cli.volume_archives import upload
@@ -515,6 +524,7 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
             job_id=job.id if job.colocate or has_copies else "",
             upload=str(home.path) if home is not None and home.filling is Filling.UPLOAD else "",
             inherits=has_copies,
+            needs_known_node=needs.place.volume in names,
         )
     for path, items in needs.variables.items():
         yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 import uuid
 from contextlib import suppress
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO
 
 import click
 from msgspec.structs import replace
@@ -163,11 +163,17 @@ def _warn_of_backups(session: Session, new: DynamicVolume, namespace: str) -> No
 
 
 def put_host_volume(
-    session: Session, wanted: DynamicVolume, namespace: str, *, is_new: bool, detach: bool = False
+    session: Session,
+    wanted: DynamicVolume,
+    namespace: str,
+    *,
+    is_new: bool,
+    detach: bool = False,
+    **more: Any,
 ) -> None:
-    """Create or change a host volume, and wait until it is ready. Raises: Conflict."""
+    """Create or change a host volume, and wait until it is ready. `more`: fields of the request. Raises: Conflict."""
     before = None if is_new else session.call(VOLUME_GET, id=wanted.id, namespace=namespace).volume
-    session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
+    session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace, **more)
     if is_new and wanted.plugin_id and not wanted.is_unfilled:
         _warn_of_backups(session, wanted, namespace)
     if before is not None and before.backup and not wanted.backup:

@@ -391,6 +391,7 @@ class Networks:
     def _replace(self) -> None:
         programs.nft(ruleset(self.bridge, tuple(self._leases.values()), self.dns_port))
         self._shown = set(self._leases)
+        self._rules = ""
 
     # over time
 

@@ -70,9 +70,14 @@ def nft(script: str) -> None:
 
 
 def rules(bridge: Bridge) -> str:
-    """The bridge's rules as nft lists them, without the mapped ports; "" when there are none."""
+    """The bridge's rules as nft lists them, without the mapped ports; "" when there are none.
+
+    The handles show if a saved table, with the ports of its time, has taken their place.
+    """
     try:
-        return "".join(run("nft", "--terse", "list", "table", each, bridge.table) for each in bridge.families)
+        return "".join(
+            run("nft", "--terse", "--handle", "list", "table", each, bridge.table) for each in bridge.families
+        )
     except NetworkProblem:
         return ""
 

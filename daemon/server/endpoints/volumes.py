@@ -102,7 +102,13 @@ class VolumeEndpoints:
                         f"{wanted.host_path} belongs to another volume or project, perhaps in another namespace; "
                         "`x-encamp: {in_place: false}` gives this project a copy"
                     )
-            return await self._write(placed(state, limited_volume(state, space, wanted)))
+            if request.job_id and not wanted.node_id:
+                bindings = state.volumes.bindings(wanted.namespace, request.job_id)
+                wanted = replace(
+                    wanted, node_id=next((each.node_id for each in bindings if not each.volume), "")
+                )
+            wanted = limited_volume(state, space, wanted)
+            return await self._write(placed(state, wanted, may_choose=not request.needs_known_node))
 
     @handles(api.VOLUME_DELETE)
     async def delete(self, request: api.VolumeDeleteRequest, call: Call) -> Empty:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization as forms
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
@@ -39,6 +39,21 @@ def new_key(seed: bytes) -> tuple[str, str]:
     ).decode()
 
 
+def _suits_tls(leaf: x509.Certificate) -> bool:
+    key = leaf.public_key()
+    # RSA-PSS and explicit curve parameters have another encoding than the usual one
+    if (
+        key.public_bytes(forms.Encoding.DER, forms.PublicFormat.SubjectPublicKeyInfo)
+        not in leaf.tbs_certificate_bytes
+    ):
+        return False
+    if isinstance(key, ec.EllipticCurvePublicKey):
+        return key.curve.name in ("secp256r1", "secp384r1", "secp521r1")
+    if isinstance(key, rsa.RSAPublicKey):
+        return key.key_size >= 1024
+    return isinstance(key, ed25519.Ed25519PublicKey)
+
+
 @lru_cache(4096)
 def checked(chain: str, key: str) -> Checked:
     """The pair is written anew, without any other text of its files. Raises: InvalidInput."""
@@ -60,6 +75,10 @@ def checked(chain: str, key: str) -> Checked:
         raise InvalidInput("the key does not belong to the first certificate")
     if getattr(private, "key_size", 0) > 4096:
         raise InvalidInput("a key of more than 4096 bits would slow down the ingress nodes")
+    if not _suits_tls(leaf):
+        raise InvalidInput(
+            "the key must be plain RSA from 1024 bits, Ed25519, or on the named curve P-256, P-384 or P-521"
+        )
     pair = KeyPair(
         chain=b"".join(each.public_bytes(_PEM) for each in certificates).decode(),
         key=private.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption()).decode(),

@@ -49,7 +49,7 @@ class VolumesByNode:
         return tuple(self._found.get(node_id, ()))
 
 
-def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
+def placed(state: State, wanted: DynamicVolume, *, may_choose: bool = True) -> DynamicVolume:
     """The record of a new volume, on the suitable node with the fewest volumes. Raises: Conflict."""
     others = VolumesByNode(state)
     nodes = [node for node in state.nodes() if wanted.node_id in ("", node.id)]
@@ -59,6 +59,10 @@ def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
         counts = Counter(reasons.values()).most_common(5)
         why = "; ".join(f"{reason} ({count} of {len(nodes)} nodes)" for reason, count in counts)
         raise Conflict(f'no node can take volume "{wanted.name}": {why or "the cluster has no nodes"}')
+    if len(good) > 1 and not may_choose:
+        raise Conflict(
+            "several nodes could have the project's folder; name one with `x-encamp: {node: NAME}`"
+        )
     node = min(good, key=lambda node: (len(others.of(node.id)), node.id))
     record = replace(
         wanted, node_id=node.id, node_pool=node.node_pool, state=PENDING, revision=1, modify_index=0

@@ -227,9 +227,8 @@ def test_protocols_options_and_statistics(machines):
     password = {"Authorization": "Basic " + base64.b64encode("ann:{env.HOME}*ä".encode()).decode()}
     seen = shop.wait(200, "/admin/x", **password)
     assert (seen["version"], seen["path"], seen["X-Forwarded-Prefix"]) == ("admin", "/x", "/admin")
-    assert {
-        shop.once(each)["status"] for each in ("/admin", "/ADMIN/", "//admin", "/x/../admin", "/%61dmin")
-    } == {401}
+    assert {shop.once(each)["status"] for each in ("/admin", "/ADMIN/", "//admin", "/%61dmin")} == {401}
+    assert shop.once("/x/../admin")["status"] == 400
     for query in ("", "?a=b"):
         assert (
             shop.once(f"/admin{query}", Accept="text/html,*/*", **password)["location"] == f"/admin/{query}"

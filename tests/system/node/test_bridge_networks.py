@@ -419,6 +419,13 @@ async def test_rules_and_a_bridge_that_another_program_removes_come_back(data_di
         await answers("hello", HERE, 20001, at=machine)
         run("ip", "link", "delete", "encamp")
         await answers("hello", HERE, 20001, at=machine)
+        saved = data_dir / "nftables.conf"
+        saved.write_text(
+            "flush ruleset\n" + run("nft", "list", "table", "ip", "encamp-nat").replace("20001", "20002")
+        )
+        run("nft", "-f", str(saved))
+        await answers("hello", HERE, 20001, at=machine)
+        assert ask(HERE, 20002, at=machine) == "ConnectionRefusedError"
 
 
 async def test_a_task_does_not_start_in_the_network_of_the_node_when_its_own_is_gone(data_dir):

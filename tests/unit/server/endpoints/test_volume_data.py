@@ -186,6 +186,23 @@ async def test_an_update_in_place_binds_a_group_to_its_node(site):
     assert site.places()
 
 
+async def test_the_first_volume_of_a_stopped_job_goes_to_its_host_paths(site):
+    async def create(job_id):
+        volume = DynamicVolume(
+            id=str(uuid.uuid4()), name="new", node_id="", plugin_id="mkdir", capabilities=USUAL_CAPABILITIES
+        )
+        await site.call(api.VOLUME_PUT, volume=volume, is_new=True, job_id=job_id, needs_known_node=True)
+        return (await site.call(api.VOLUME_GET, id=volume.id)).volume.node_id
+
+    await site.kit.run_and_settle(using(group={"sticky_node": True}))
+    [home] = site.places()
+    await site.volume("other", home)
+    await site.call(api.JOB_DEREGISTER, id="db")
+    with pytest.raises(Conflict, match="several nodes could have"):
+        await create("unknown")
+    assert await create("db") == site.nodes[home].id
+
+
 async def test_a_colocated_job_moves_with_all_its_volumes(site):
     first, _ = await site.volume(), await site.volume("files")
     groups = (
