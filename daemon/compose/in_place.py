@@ -54,9 +54,22 @@ def choose_place(project: Project, services: list[Service], edition: Edition, op
 def _recorded(project: Project, services: list[Service], edition: Edition, directory: str) -> InPlace:
     volume = folder_name(project)
     record = edition.registered.get(volume)
+    settings = project.whole.plain().get("x-encamp", {})
     if record is not None and directory and os.path.normpath(directory) != record.path:
+        if "backup" in settings:
+            message = f'backups would still read {record.path}, which is the volume "{volume}"'
+            advice = (
+                f"stop the job, and run `encamp volume delete {volume}`, which leaves that folder as it is"
+            )
+            if record.is_superseded:
+                advice = (
+                    f"stop the job, `encamp volume export` {volume} into {directory}, and delete the volume"
+                )
+            forms.refuse(project.section("x-encamp")["directory"], message, advice)
         return InPlace(directory)
     mount = next(relative_mounts(services), None)
+    if mount is not None and not settings.get("in_place", True):
+        mount.service.warn(mount.entry, f'in_place: false has no effect while the volume "{volume}" exists')
     if mount is not None and (record is None or record.is_superseded):
         message = f'the relative paths are in the volume "{volume}", so edits in this folder have no effect'
         mount.service.warn(mount.entry, message, "`encamp volume status` shows its directory")

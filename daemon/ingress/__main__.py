@@ -57,6 +57,8 @@ class Ingress:
         self._table = self._loaded = Table()
         self._caddy_config: Json = {}
         self._predecessors = handover.other_processes(Path())
+        #: the Caddy of a predecessor, and why it runs in place of the configured one.
+        self._fallback = self._fallback_reason = ""
         self._outliers = Outliers(scope, lambda: self._table, responds)
         upstreams.is_ejected = self._outliers.is_ejected
         self._changed = Signal()
@@ -118,11 +120,12 @@ class Ingress:
         """Runs for ever."""
         await self._changed.wait_past(0)
         while True:
-            settings = self._table.settings
             began_s = monotonic()
             try:
-                self._site = self._site._replace(settings=settings, version=await caddy.version(settings))
-                async with caddy.running(settings, "run", base_config(self._site), self._log_fd) as process:
+                await self._choose_program()
+                async with caddy.running(
+                    self._program, "run", base_config(self._site), self._log_fd
+                ) as process:
                     with closing(Watchdog(CADDY, process.pid, caddy.ping)) as self._watchdog:
                         if (code := await first(process.wait(), self._follow())) is not None:
                             self._exited(code, self._watchdog.verdict)
@@ -131,6 +134,29 @@ class Ingress:
             self._loaded = Table()
             self._caddy_config = {}
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
+
+    @property
+    def _program(self) -> IngressNodeSettings:
+        """The settings with which Caddy is started."""
+        settings = self._site.settings
+        return replace(settings, caddy=self._fallback) if self._fallback_reason else settings
+
+    async def _choose_program(self) -> None:
+        """A predecessor learns of no new instances, so it cannot stay if the new Caddy is broken. Raises: OSError."""
+        self._site = self._site._replace(settings=self._table.settings)
+        self._fallback_reason = ""
+        try:
+            version = await caddy.version(self._program)
+        except OSError as error:
+            self._fallback = self._fallback or handover.program_of(self._predecessors)
+            if not self._fallback:
+                raise
+            self._fallback_reason = (
+                f"the new Caddy does not work ({error}), so the previous one serves until a reboot; "
+                "install it again, and restart the agent"
+            )
+            version = await caddy.version(self._program)
+        self._site = self._site._replace(version=version)
 
     async def watch_instances(self) -> None:
         """Runs for ever."""
@@ -175,7 +201,7 @@ class Ingress:
                 table.config_version == self._loaded.config_version
                 and table.settings == self._loaded.settings
             ):
-                self._problem = self._site.problem
+                self._problem = self._fallback_reason or self._site.problem
                 await self._changed.wait_past(self._changed.value)
                 await asyncio.sleep(_BATCH_S)
                 continue
@@ -241,7 +267,7 @@ class Ingress:
         return replace(config, certificates=usable)
 
     async def _accepts(self, *pairs: KeyPair) -> bool:
-        return await caddy.is_valid(self._site.settings, {"apps": {"tls": static_app(*pairs)}})
+        return await caddy.is_valid(self._program, {"apps": {"tls": static_app(*pairs)}})
 
 
 def _of_process(settings: IngressNodeSettings) -> tuple[object, ...]:

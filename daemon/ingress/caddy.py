@@ -114,6 +114,8 @@ async def version(settings: IngressNodeSettings) -> Version:
         running(settings, "version", None, asyncio.subprocess.PIPE) as process,
     ):
         output, _ = await process.communicate()
+    if process.returncode:
+        raise OSError(f"`{settings.caddy} version` has exited with code {process.returncode}")
     return version_in(output.decode(errors="replace"))
 
 

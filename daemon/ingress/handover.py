@@ -40,6 +40,15 @@ def other_processes(directory: Path) -> list[psutil.Process]:
     return found
 
 
+def program_of(processes: list[psutil.Process]) -> str:
+    """A path of the Caddy that one of them runs, which lasts as long as this process; or ""."""
+    for process in processes:
+        with suppress(OSError, ValueError, psutil.Error):
+            (server,) = process.children()
+            return f"/proc/self/fd/{os.open(f'/proc/{server.pid}/exe', os.O_RDONLY)}"
+    return ""
+
+
 def kill(process: psutil.Process) -> None:
     """Its Caddy ends with it."""
     with suppress(psutil.Error):

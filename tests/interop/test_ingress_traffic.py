@@ -199,6 +199,13 @@ def test_another_caddy_takes_over_with_open_ports(machines):
         wait_for("the header of a newer Caddy", lambda: "Via" in load.next(1)[0], 90)
     assert not load.failed
 
+    program.unlink()
+    program.symlink_to(shutil.which("false"))
+    node.restart_agent(meanwhile=lambda: None)
+    wait_for("the report", lambda: "does not work" in node.as_root("ingress", "status", code=None), 60)
+    run(node, routed(route=PLAIN, version="2"), code=None)
+    assert Browser(desk, node).wait()["version"] == "2"
+
 
 def test_no_header_gives_the_service_another_path_or_client(machines, caddy):
     node, *_, desk = machines

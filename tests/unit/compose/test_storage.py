@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from daemon.cli.apply.folder import Folder
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
-from daemon.compose.edition import Deployed
+from daemon.compose.edition import Deployed, Registered
 from daemon.compose.project import Options
 from daemon.compose.read import read_compose
 from daemon.jobspec.diagnostics import render
@@ -209,3 +209,10 @@ def test_a_link_that_becomes_a_copy_causes_a_warning(tmp_path):
     (tmp_path / "conf/link").symlink_to("a")
     result = read(tmp_path, project("[./conf:/conf]", "--- conf/a\nx\n"))
     assert "link becomes a copy" in render(result.warnings)
+
+
+def test_a_project_with_backups_does_not_leave_its_registered_folder(tmp_path):
+    registered = {"p..folder": Registered("node", "/srv/old")}
+    deployed = Deployed(None, 5, volumes=frozenset(registered), common_level=5, registered=registered)
+    text = project("[./data:/a]", "x-encamp: {directory: /srv/new, backup: {target: nas}}")
+    assert "backups would still read /srv/old" in render(read(tmp_path, text, lambda *_: deployed).errors)
