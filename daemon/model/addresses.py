@@ -5,12 +5,13 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from plugins.private_ranges import PRIVATE_RANGES
+
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address
 
 #: how the names of the interfaces for containers and virtual machines begin.
 CONTAINER_BRIDGES = ("docker", "br-", "podman", "cni", "virbr", "lxdbr")
-_PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 
 
 @lru_cache(maxsize=64)  # each HTTP request has its client's address checked several times
@@ -39,7 +40,7 @@ def is_public(host: str) -> bool:
     address = parse_ip(host)
     if address is None or address.is_loopback or address.is_link_local or address.is_unspecified:
         return False
-    return not any(address in ip_network(each) for each in _PRIVATE)
+    return not any(address in ip_network(each) for each in PRIVATE_RANGES)
 
 
 def host_port(host: str, port: int | str) -> str:

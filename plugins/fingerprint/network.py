@@ -15,6 +15,7 @@ from typing import ClassVar, Final
 
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeContext, ProbeResult
 from plugins.fingerprint.files import number_of, override, text_of
+from plugins.private_ranges import PRIVATE_RANGES
 
 #: Mbit/s, if the kernel does not know the speed.
 ASSUMED_SPEED_MBITS: Final = 1000
@@ -55,7 +56,7 @@ class NetworkProbe(Fingerprinter):
         known = {name: ordered(found) for name, found in self.addresses().items()}
         chosen = str(context.overrides.get("network_interface") or "")
         if wanted := context.overrides.get("network_address"):
-            chosen = _put_first(known, str(wanted))
+            chosen = _put_first(known, str(wanted), chosen)
         if chosen and not known.get(chosen):
             names = ", ".join(sorted(name for name, found in known.items() if found)) or "none"
             raise ValueError(
@@ -79,12 +80,17 @@ class NetworkProbe(Fingerprinter):
         )
 
 
-def _put_first(known: Addresses, wanted: str) -> str:
-    """Returns its interface, or "". Only a neighbour may stand in for it: any other address might be a public one."""
+def _put_first(known: Addresses, wanted: str, interface: str) -> str:
+    """Returns its interface, or "". A neighbour may stand in for it, or a private address of `interface`."""
     exact = ipaddress.ip_network(wanted)
     neighbours = exact.supernet(new_prefix=24 if exact.version == 4 else 64)
-    for network in (exact, neighbours):
-        for name, found in known.items():
+    searches = [(exact, list(known)), (neighbours, list(known))]
+    for private in map(ipaddress.ip_network, PRIVATE_RANGES):
+        if interface in known and private.version == exact.version:
+            searches.append((private, [interface]))
+    for network, names in searches:
+        for name in names:
+            found = known[name]
             if matching := [each for each in found if ipaddress.ip_address(each) in network]:
                 found.remove(matching[0])
                 found.insert(0, matching[0])

@@ -83,8 +83,8 @@ def network_settings(interface: Interface, known: Sequence[Interface], *, is_pri
         for each in addresses
         if (":" in each) == (":" in interface.address) and each != interface.address
     ]
-    # the kernel's order may be another after a boot
-    may_turn_public = not is_public(interface.address) and any(map(is_public, rivals))
+    # the kernel's order may be another after a boot, and a floating address may be added later
+    may_turn_public = not is_public(interface.address) and (is_private or any(map(is_public, rivals)))
     if interface.address in addresses[1:] or may_turn_public:
         found["client.network_address"] = interface.address
     if ":" in interface.address:

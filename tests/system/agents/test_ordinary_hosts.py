@@ -122,3 +122,14 @@ def test_running_tasks_do_not_keep_a_name_server_that_is_turned_off(machines):
             lambda: (first.dir / "config/more.hcl").write_text("client { serve_dns = false }")
         )
         wait_for("other servers", lambda: b"172.26.64.1" not in os.pread(mounted.fileno(), 9999, 0), 60)
+
+
+def test_a_public_address_that_comes_later_gets_no_private_port(machines):
+    first, *_, desk = machines
+    first.set_up("init", "-no-ingress", "-advertise", first.ip)
+    set_addresses(desk, f"{public(desk)}/24", f"{desk.ip}/24")
+    first.restart_agent(lambda: set_addresses(first, f"{public(first)}/24", f"{first.ip}/24"))
+    wait_for("the node", lambda: "ready" in first.as_root("node", "status", code=None), 60)
+    deploy(first)
+    wait_for("the task", lambda: responds(desk, first.ip, 5432))
+    assert not responds(desk, public(first), 5432)

@@ -146,6 +146,13 @@ def test_network(
     assert found.attributes.get("unique.network.ip-address") == (networks[0][1] if networks else None)
 
 
+@pytest.mark.parametrize("private", [["10.0.0.2"], ["10.0.0.9"], ["192.168.7.2"], []])
+def test_no_public_address_stands_in_for_the_configured_one(tmp_path: Path, private: list[str]) -> None:
+    probe = NetworkProbe(addresses=lambda: {"eth0": ["203.0.113.2", *private], "docker0": ["172.17.0.1"]})
+    found = probe.probe(_machine(tmp_path, {}, network_interface="eth0", network_address="10.0.0.2"))
+    assert found.attributes.get("unique.network.ip-address") == next(iter(private), None)
+
+
 def test_an_interface_without_address_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="eth2.*usable: docker0, eth0, eth1, lo"):
         NetworkProbe(addresses=lambda: ADDRESSES).probe(_machine(tmp_path, {}, network_interface="eth2"))
