@@ -26,7 +26,7 @@ from daemon.ingress.config import base_config, caddy_config
 from daemon.ingress.forwarding import CLIENT_FILE, without_kind
 from daemon.ingress.outliers import TICK_S, Outliers
 from daemon.ingress.probe import responds
-from daemon.ingress.site import DYNAMIC, STREAMS, Json, Site
+from daemon.ingress.site import DYNAMIC, STREAMS, Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
@@ -55,7 +55,8 @@ class Ingress:
         self._certificates = certificates
         self._site = site
         self._table = self._loaded = Table()
-        self._caddy_config: Json = {}
+        #: what Caddy's configuration was made from.
+        self._source: tuple[IngressConfig, IngressNodeSettings] | None = None
         self._predecessors = handover.other_processes(Path())
         #: the Caddy of a predecessor, and why it runs in place of the configured one.
         self._fallback = self._fallback_reason = ""
@@ -132,7 +133,7 @@ class Ingress:
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
             self._loaded = Table()
-            self._caddy_config = {}
+            self._source = None
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
 
     @property
@@ -227,10 +228,10 @@ class Ingress:
         self._certificates.config = config
         if config.client is not None and config.client != self._loaded.config.client:
             caddy.write(CLIENT_FILE, config.client.chain + config.client.key, table.settings)
-            self._caddy_config = {}
-        if caddy_config(config, self._site) != self._caddy_config:
-            self._caddy_config = {}  # after a timeout, nobody knows which one Caddy has
-            self._caddy_config = await self._load(config)
+        if self._source_of(config) != self._source:
+            self._source = None  # after a timeout, nobody knows which configuration Caddy has
+            await self._load(config)
+            self._source = self._source_of(config)
         if not self._loaded.is_needed:
             try:
                 for port in (table.settings.http_port, table.settings.https_port):
@@ -238,8 +239,13 @@ class Ingress:
             except OSError as error:
                 log.warning("a change of routes can drop new connections: %s", error)
 
-    async def _load(self, config: IngressConfig) -> Json:
-        """Returns what Caddy has accepted. Raises: OSError."""
+    def _source_of(self, config: IngressConfig) -> tuple[IngressConfig, IngressNodeSettings]:
+        if self._site.has(DYNAMIC):
+            config = replace(config, certificates={}, default_certificate=None)
+        return config, self._site.settings
+
+    async def _load(self, config: IngressConfig) -> None:
+        """Raises: OSError."""
         while True:
             site = self._site._replace(reloads=self._site.reloads + 1)
             wanted = caddy_config(config, site)
@@ -252,7 +258,7 @@ class Ingress:
                 self._site = self._site.older()
             else:
                 self._site = site
-                return wanted
+                return
 
     async def _without_rejected_certificates(self, config: IngressConfig) -> IngressConfig:
         """Raises: OSError."""

@@ -86,7 +86,9 @@ def _server(port: int, rules: list[Json], config: IngressConfig, site: Site) -> 
     server = {
         "listen": [reloads.listen_address(port, site)],
         "routes": [
-            {"handle": [_CLOSE_AFTER_BODY, *forwarding.PLACEHOLDERS]},
+            {"handle": [_CLOSE_AFTER_BODY, forwarding.STOP_WITHOUT_INSTANCE]},
+            forwarding.MARK_STREAMS,
+            *proxies.header_cleanup(site),
             reloads.CLOSE_WHEN_REPLACED,
             _when(paths.REFUSED, _respond(400, paths.REFUSAL)),
             *paths.normalizations(frontend.route for frontend in config.frontends),

@@ -30,23 +30,20 @@ STREAM = "stream"
 
 _CHOSEN = "{http.reverse_proxy.upstream.host}"
 _INVALID = "{encamp.invalid}"
-_KIND = "{encamp.kind}"
-_STOP_WITHOUT_INSTANCE: Json = {
+_KIND = "{http.vars.kind}"
+#: a handler that comes before all routes.
+STOP_WITHOUT_INSTANCE: Json = {
     "handler": "map",
     "source": _CHOSEN,
     "destinations": [_INVALID],
     "mappings": [{"input": name, "outputs": ["\n"]} for name in (WAITING, DOWN)],
     "defaults": [""],
 }
-_KIND_OF_REQUEST: Json = {
-    "handler": "map",
-    "source": "{http.request.header.Upgrade}|{http.request.header.Accept}",
-    "destinations": [_KIND],
-    "mappings": [{"input_regexp": r"^([^|]|\|text/event-stream)", "outputs": [f".{STREAM}"]}],
-    "defaults": [""],
+#: a route that comes before all others.
+MARK_STREAMS: Json = {
+    "match": [{"header": {"Upgrade": []}}, {"header": {"Accept": ["text/event-stream*"]}}],
+    "handle": [{"handler": "vars", "kind": f".{STREAM}"}],
 }
-#: handlers that come before all routes.
-PLACEHOLDERS = _STOP_WITHOUT_INSTANCE, _KIND_OF_REQUEST
 HAS_NO_INSTANCE: Json = {"vars": {_CHOSEN: [WAITING, DOWN]}}
 #: besides failed connections: a request that has found no instance yet, and a GET in its first 300 ms. Caddy's default
 #: would repeat a GET that crashes the application 50 times.
@@ -116,7 +113,7 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
     """`subset`: `ALL`, `CANARY` or ""."""
     route = frontend.route
     headers = proxies.request_headers(route.path if route.strips_prefix else "", site)
-    headers["set"]["X-Real-Ip"][0] += _INVALID
+    headers["X-Real-Ip"][0] += _INVALID
     # a sticky client is bound to the name of its instance
     kind = "" if route.sticky else _KIND
     handler = {
@@ -134,7 +131,7 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
             "try_interval": "100ms",
             "retry_match": _RETRIED,
         },
-        "headers": {"request": headers},
+        "headers": {"request": {"set": headers}},
     }
     if site.has(STREAMS):
         handler["stream_close_delay"] = _STREAM_LIFETIME

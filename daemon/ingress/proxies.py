@@ -16,6 +16,7 @@ from daemon.ingress.site import PROXIES, Json, Site
 _FORGED = (
     "Forwarded",
     "X-Forwarded-Port",
+    "X-Forwarded-Prefix",
     "X_forwarded*",
     "X-Forwarded_*",
     "X_real_ip",
@@ -95,18 +96,24 @@ def ended_tls(site: Site) -> Json | None:
     return _peer_in(site.settings.trusted_proxies) | scheme
 
 
-def request_headers(prefix: str, site: Site) -> Json:
-    """Applications trust these headers, so clients must not set them, not even through a trusted proxy."""
-    own = {"Host": ["{http.request.hostport}"], "X-Real-Ip": [client_address(site)]}
-    forged = list(_FORGED)
-    if _trusts_headers(site):
-        own["X-Forwarded-For"] = [client_address(site)]
-        own["X-Forwarded-Host"] = ["{http.request.hostport}"]
-    if prefix:
-        own["X-Forwarded-Prefix"] = [prefix]
-    else:
-        forged.append("X-Forwarded-Prefix")
+def header_cleanup(site: Site) -> Iterator[Json]:
+    """Routes that come first. Applications trust these headers, so no client may set them, even through a proxy."""
+    yield {"handle": [{"handler": "headers", "request": {"delete": _FORGED}}]}
     corrected = {
         name: [{"search_regexp": ".+", "replace": client_address(site)}] for name in _OTHER_ADDRESSES
     }
-    return {"set": own, "delete": forged, "replace": corrected}
+    yield {
+        "match": [{"not": [{"header": dict.fromkeys(_OTHER_ADDRESSES)}]}],
+        "handle": [{"handler": "headers", "request": {"replace": corrected}}],
+    }
+
+
+def request_headers(prefix: str, site: Site) -> dict[str, list[str]]:
+    """What an instance is told about a request, besides what Caddy sets itself."""
+    headers = {"Host": ["{http.request.hostport}"], "X-Real-Ip": [client_address(site)]}
+    if _trusts_headers(site):
+        headers["X-Forwarded-For"] = [client_address(site)]
+        headers["X-Forwarded-Host"] = ["{http.request.hostport}"]
+    if prefix:
+        headers["X-Forwarded-Prefix"] = [prefix]
+    return headers

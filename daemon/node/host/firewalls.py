@@ -113,7 +113,7 @@ class Firewalld:
         return found
 
     def open_sources(self, interface: str, sources: str) -> list[str]:
-        return _now_and_for_good(f"--zone=trusted --add-source={sources}")
+        return _now_and_for_good(f"--zone=trusted --change-source={sources}")
 
     def open_interface(self, interface: str) -> list[str]:
         return _now_and_for_good(f"--zone=trusted --change-interface={interface}")
