@@ -54,7 +54,7 @@ class Ingress:
         self._upstreams = upstreams
         self._certificates = certificates
         self._site = site
-        self._table = self._loaded = Table()
+        self._table = self._loading = self._loaded = Table()
         #: what Caddy's configuration was made from.
         self._source: tuple[IngressConfig, IngressNodeSettings] | None = None
         self._predecessors = handover.other_processes(Path())
@@ -80,7 +80,8 @@ class Ingress:
         """Take a table. Returns False when nothing is left to do."""
         table = self._table = decode(Path(path).read_bytes(), Table)
         # until the reload, Caddy asks for the pools of its configuration
-        old = {each.pool: self._upstreams.pools.get(each.pool, ()) for each in self._loaded.config.frontends}
+        in_use = (*self._loaded.config.frontends, *self._loading.config.frontends)
+        old = {each.pool: self._upstreams.pools.get(each.pool, ()) for each in in_use}
         self._upstreams.set_pools(old | table.pools, monotonic())
         self._upstreams.sticky_pools = {each.pool for each in table.config.frontends if each.route.sticky}
         self._changed.notify()
@@ -206,6 +207,7 @@ class Ingress:
                 await self._changed.wait_past(self._changed.value)
                 await asyncio.sleep(_BATCH_S)
                 continue
+            self._loading = table
             try:
                 await self._reload(table)
                 self._loaded = table

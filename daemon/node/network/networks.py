@@ -32,6 +32,7 @@ from daemon.node.network.plan import (
     Lease,
     Membership,
     bridge_links,
+    bridge_settings,
     conflict,
     conflict_ipv6,
     free_address,
@@ -411,7 +412,7 @@ class Networks:
                 return
             self._try(lambda: self._isolate(self._leases.values()))
             self._make_bridge()
-            programs.ip([f"link set dev {self.bridge.name} up"])
+            self._try(lambda: programs.ip(bridge_settings(self.bridge)))
             programs.change_filter_rules(self.bridge, forwarding)
             if not self._rules or programs.rules(self.bridge) != self._rules:
                 if self._rules:

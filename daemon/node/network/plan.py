@@ -229,9 +229,16 @@ def bridge_links(bridge: Bridge, owner: str) -> list[str]:
     return [
         f"link add name {bridge.name} address {mac} type bridge",
         f'link set dev {bridge.name} alias "{mark_of(owner)}"',
+        *bridge_settings(bridge),
+    ]
+
+
+def bridge_settings(bridge: Bridge) -> list[str]:
+    """Lines for `ip -batch` that can be repeated, because a network manager may have undone them."""
+    return [
         *_addresses(bridge, bridge.gateway, bridge.name),
         # the node asks for its neighbours from a link-local address, and its automatic one needs seconds
-        *([f"address add fe80::1/64 dev {bridge.name} nodad"] if bridge.subnet_ipv6 else []),
+        *([f"address replace fe80::1/64 dev {bridge.name} nodad"] if bridge.subnet_ipv6 else []),
         f"link set dev {bridge.name} up",
     ]
 
@@ -281,9 +288,9 @@ def inside_links(bridge: Bridge, address: str) -> list[str]:
 
 
 def _addresses(bridge: Bridge, address: str, device: str) -> list[str]:
-    lines = [f"address add {address}/{bridge.network.prefixlen} dev {device}"]
+    lines = [f"address replace {address}/{bridge.network.prefixlen} dev {device}"]
     if bridge.subnet_ipv6:
         # nodad: nobody else has this address, and the kernel would look for a second before it uses it
         length = ipaddress.IPv6Network(bridge.subnet_ipv6).prefixlen
-        lines.append(f"address add {bridge.ipv6_of(address)}/{length} dev {device} nodad")
+        lines.append(f"address replace {bridge.ipv6_of(address)}/{length} dev {device} nodad")
     return lines

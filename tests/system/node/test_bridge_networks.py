@@ -419,6 +419,8 @@ async def test_rules_and_a_bridge_that_another_program_removes_come_back(data_di
         await answers("hello", HERE, 20001, at=machine)
         run("ip", "link", "delete", "encamp")
         await answers("hello", HERE, 20001, at=machine)
+        run("ip", "address", "flush", "dev", "encamp")
+        await answers("hello", HERE, 20001, at=machine)
         saved = data_dir / "nftables.conf"
         saved.write_text(
             "flush ruleset\n" + run("nft", "list", "table", "ip", "encamp-nat").replace("20001", "20002")
