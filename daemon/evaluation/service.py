@@ -156,8 +156,9 @@ class EvaluationService:
                 node = self._state.node(held.node_id)
                 if node is not None:
                     self._capacity(node, changes.index)
-        for node_id, namespace, _ in changes.keys_of("reserved_room"):
+        for node_id, _, _ in changes.keys_of("reserved_room"):
             self._freed([node_id])
+        for namespace in sorted(self._with_released_shares(changes)):
             if (quota := self._state.scopes.quota_of(namespace)) is not None:
                 self._again_from_blocked(
                     self.blocked.unblock_quota(quota.name, changes.index, self._now_ns())
@@ -165,6 +166,22 @@ class EvaluationService:
         for name in changes.quota_room:
             self._again_from_blocked(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
         self._wake()
+
+    def _with_released_shares(self, changes: Changes) -> set[str]:
+        """The namespaces in which an allocation may have ceased to wait for its data, with its share of the quota."""
+        if not len(self._state.table("quotas")):
+            return set()
+        found = {namespace for _, namespace, _ in changes.keys_of("reserved_room")}
+        found.update(namespace for namespace, _ in changes.keys_of("bindings"))
+        for before, _ in changes.jobs:
+            if before is not None and self._state.volumes.bindings(*before.key):
+                found.add(before.namespace)
+        for old_alloc, _ in changes.allocs:
+            if old_alloc is not None and old_alloc.is_lost_without_replacement:
+                found.add(old_alloc.namespace)
+        if any(old is not None and old.lost for old, _ in changes.nodes):
+            found.update(row.namespace for row in self._state.table("bindings").values())
+        return found
 
     def _capacity(self, node: Node, index: int) -> None:
         """Retry the blocked evaluations that wait for this node or its class, because it has gained room."""

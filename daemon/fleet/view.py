@@ -15,7 +15,6 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import EvalInput, NodeView
 from daemon.model.quota import charge_of
-from daemon.model.volume import ReservedRoom
 from daemon.state.job_versions import newest_stable
 from daemon.state.state import State
 
@@ -59,8 +58,8 @@ def eval_input(
     scopes = state.scopes
     reserved = state.volumes.room_of_others(namespace, job_id)
     quota = scopes.quota_of(namespace)
-    if reserved and quota is not None:
-        quota = _with_reserved(state, quota, reserved)
+    if quota is not None:
+        quota = _with_reserved(state, quota, namespace, job_id)
     return EvalInput(
         evaluation=evaluation,
         job=job,
@@ -86,16 +85,19 @@ def eval_input(
     )
 
 
-def _with_reserved(state: State, quota: QuotaView, reserved: Iterable[ReservedRoom]) -> QuotaView:
-    """An allocation that follows its volume keeps its share of the quota until it is replaced."""
+def _with_reserved(state: State, quota: QuotaView, namespace: str, job_id: str) -> QuotaView:
+    """An allocation of another job that follows its volume, or waits for it, keeps its share of the quota."""
+    volumes = state.volumes
+    waiting = {alloc.id: alloc for alloc in volumes.lost_with_their_data()}
+    for room in volumes.room_of_others(namespace, job_id):
+        waiting |= {alloc.id: alloc for alloc in volumes.awaiting(room)}
     used = Counter(quota.used)
-    for room in reserved:
-        theirs = state.scopes.quota_of(room.namespace)
-        if theirs is None or theirs.name != quota.name:
+    for alloc in waiting.values():
+        if alloc.counts_in_quota or (alloc.namespace, alloc.job_id) == (namespace, job_id):
             continue
-        for alloc in state.volumes.awaiting(room):
-            if not alloc.counts_in_quota:
-                used.update(charge_of(alloc.allocated_resources))
+        theirs = state.scopes.quota_of(alloc.namespace)
+        if theirs is not None and theirs.name == quota.name:
+            used.update(charge_of(alloc.allocated_resources))
     return replace(quota, used=dict(used))
 
 

@@ -20,6 +20,7 @@ from daemon.model.volume import (
     ReservedRoom,
     VolumeClaim,
     VolumeWriter,
+    bindings_in_force,
     bound_id,
     modes,
     requests_of,
@@ -125,9 +126,36 @@ class Volumes:
     def awaiting(self, room: ReservedRoom) -> Iterator[Allocation]:
         """The allocations that had to end, and whose replacements have not taken the room yet."""
         for job_id in room.job_ids:
-            allocs = self._tables.allocs.by_job((room.namespace, job_id), brief=True)
-            newest = {each.name: each for each in sorted(allocs, key=lambda each: each.create_index)}
-            yield from (each for each in newest.values() if each.awaits_replacement)
+            newest = self._newest_allocs((room.namespace, job_id))
+            yield from (each for each in newest if each.awaits_replacement)
+
+    def lost_with_their_data(self) -> Iterator[Allocation]:
+        """The allocations that can be replaced only when their node returns, or their data is restored."""
+        tables = self._tables
+        if tables.feature_level < PAUSES_SINCE:
+            return
+        for row in tables.bindings.values():
+            away = [each for each in row.bindings if (node := tables.nodes.get(each.node_id)) and node.lost]
+            job = tables.jobs.get((row.namespace, row.job_id))
+            if not away or job is None or job.stop:
+                continue
+            places = {
+                (group.name, binding.index, binding.node_id)
+                for group in job.task_groups
+                for binding in bindings_in_force(job, group, away)
+                if binding.index < group.count
+            }
+            for alloc in self._newest_allocs(job.key):
+                if (
+                    alloc.is_lost_without_replacement
+                    and (alloc.task_group, alloc.index, alloc.node_id) in places
+                ):
+                    yield alloc
+
+    def _newest_allocs(self, job: tuple[str, str]) -> Iterable[Allocation]:
+        """One for each name."""
+        allocs = self._tables.allocs.by_job(job, brief=True)
+        return {each.name: each for each in sorted(allocs, key=lambda each: each.create_index)}.values()
 
     def bound_id(self, job: Job) -> str:
         """Dispatched jobs share their parent's bindings, unless they had several volumes of a name to choose from."""

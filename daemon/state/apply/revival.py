@@ -49,7 +49,11 @@ def revive(draft: Draft, node: Node) -> None:
     table = draft.tables.allocs
     #: the allocations of each job are read once, because a job may have very many.
     known: dict[JobKey, dict[str, Allocation]] = {}
-    for lost in lost_with(node, table.by_node(node.id)):
+    candidates = lost_with(node, table.by_node(node.id))
+    if draft.quotas is not None and draft.tables.feature_level >= PAUSES_SINCE:
+        # jobs with data come first, because the free part of their quota was kept for them
+        candidates.sort(key=lambda alloc: (alloc.namespace, alloc.job_id) not in draft.tables.bindings)
+    for lost in candidates:
         key = lost.namespace, lost.job_id
         job = draft.tables.jobs.get(key)
         # after a backup was made, the node may have heard of the stop

@@ -27,6 +27,7 @@ from daemon.model.volume import (
 )
 from daemon.model.write import WriteId
 from daemon.state.commands import BackupRepositoryUpdate, VolumesPut
+from tests.support import quotakit
 from tests.support.aclkit import ask, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job, make_node
@@ -201,6 +202,26 @@ async def test_the_first_volume_of_a_stopped_job_goes_to_its_host_paths(site):
     with pytest.raises(Conflict, match="several nodes could have"):
         await create("unknown")
     assert await create("db") == site.nodes[home].id
+
+
+@pytest.mark.parametrize("then", ["returns", "is stopped"])
+async def test_a_job_that_waits_for_the_node_with_its_data_keeps_its_share_of_the_quota(site, then):
+    await quotakit.put_quota(site.kit, cpu=100)
+    await quotakit.attach(site.kit)
+    await site.volume()
+    await site.kit.run_and_settle(using("pg"))
+    [before] = site.kit.live("db")
+    await site.kit.run(using(job="rival"))
+    await site.lose("a")
+    assert not site.places("rival")
+    if then == "returns":
+        site.lost.clear()
+        await asyncio.sleep(10)
+        assert [each.id for each in site.kit.live("db")] == [before.id]
+    else:
+        await site.call(api.JOB_DEREGISTER, id="db")
+        await site.settle()
+        assert site.places("rival")
 
 
 async def test_a_colocated_job_moves_with_all_its_volumes(site):
