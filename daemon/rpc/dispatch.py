@@ -126,7 +126,7 @@ class Router(Protocol):
     async def route(self, request: Any, call: Call) -> bytes | None:
         """See `Route`."""
 
-    def answering(self, operation: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
+    def answering(self, request: Any, call: Call) -> AbstractAsyncContextManager[None]:
         """Surrounds the handler; it raises Unavailable when this server's state has become too old for the answer."""
 
     def answer_again(self, operation: Operation[Any, Any], request: Any, error: Conflict) -> Any:
@@ -317,7 +317,7 @@ class Dispatcher:
             answer = await handler(request, call)
             return b"" if operation.is_stream else encode(answer)
         try:
-            async with self.router.answering(operation):
+            async with self.router.answering(request, call):
                 answer = await handler(request, call)
         except Conflict as error:
             answer = self.router.answer_again(operation, request, error)

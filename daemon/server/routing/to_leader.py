@@ -167,9 +167,13 @@ class LeaderRouter:
             return has_leader or (_starts_tasks(operation, request) and self._log.has_applied_committed)
         return _may_be_stale(operation, request)
 
-    def answering(self, operation: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
+    def answering(self, request: Any, call: Call) -> AbstractAsyncContextManager[None]:
         """Surrounds the handler of a request that this server answers itself."""
-        return self.lagging.local_read() if _must_be_current(operation) else nullcontext()
+        operation = call.operation
+        if not _must_be_current(operation):
+            return nullcontext()
+        is_own_node = operation.kind is Kind.LOCAL_READ and call.caller.role is Role.LOCAL
+        return self.lagging.local_read(needs_leader=is_own_node and not _starts_tasks(operation, request))
 
     def _identity(self, given: WriteId | None) -> WriteId:
         found = given or WriteId(writer=self._ids.new(), number=1)
