@@ -112,6 +112,8 @@ class Options:
     #: for a project that has no name of its own; "": that of its folder.
     default_name: str = ""
     profiles: Sequence[str] = ()
+    #: services that are enabled whatever their profiles are.
+    kept_services: frozenset[str] = frozenset()
     #: (): `.env` beside the file, if there is one.
     env_files: Sequence[str] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -174,7 +176,7 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     services = {
         label: service
         for label, service in entries(whole, "services").items()
-        if "*" in profiles or not (own := service.plain().get("profiles")) or set(own) & set(profiles)
+        if label in options.kept_services or _is_enabled(service, profiles)
     }
     for service in services.values():
         for entry in service.data["env_file"].data if "env_file" in service.data else ():
@@ -189,6 +191,11 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     }
     whole.data["services"].data = services
     return Project(name, whole, environment, files, folder, unread, disabled)
+
+
+def _is_enabled(service: Value, profiles: Sequence[str]) -> bool:
+    own = service.plain().get("profiles")
+    return not own or "*" in profiles or not set(own).isdisjoint(profiles)
 
 
 def _unread_files(name: str, overrides: Sequence[str], environment: Mapping[str, str]) -> tuple[str, ...]:

@@ -123,6 +123,15 @@ def _update(
     return ComposeResult(None, ordered(refusals), JobSource()) if refusals else result
 
 
+def _kept_services(project: Project, options: Options, before: Job | None) -> frozenset[str]:
+    """As in Compose, a forgotten profile stops nothing."""
+    if before is None or before.stop or options.profiles or "COMPOSE_PROFILES" in project.environment:
+        return frozenset()
+    needed = {dependency.group for group in before.task_groups for dependency in group.depends_on}
+    groups = [group for group in before.task_groups if not group.once or group.name in needed]
+    return frozenset(task.name for group in groups for task in group.tasks if task.name in project.disabled)
+
+
 def _stopped_by_profiles(project: Project, before: Job | None) -> Iterator[Diagnostic]:
     groups = before.task_groups if before is not None and not before.stop else ()
     for name, profile in project.disabled.items():
@@ -197,6 +206,12 @@ def _load(
             options, overrides=[*options.overrides, *project.unread], finds_overrides=False
         )
         return _load(source, whole, look_up, found)
+    if kept := _kept_services(project, options, edition.job):
+        del found[before:]
+        message = f"no profile is named, so the services of the deployed ones stay: {', '.join(sorted(kept))}"
+        advice = "to stop them, name other profiles, or set COMPOSE_PROFILES to an empty value"
+        found.append(warning(message, None, suggestion=advice))
+        return _load(source, dataclasses.replace(options, kept_services=kept), look_up, found)
     advice = "opt in to edition 2" if options.finds_overrides else "add it with -f"
     found += [
         warning(f"{each} is not read, although Compose would read it", None, suggestion=advice)

@@ -122,11 +122,11 @@ class SeededVolume:
         if inside == DATA and DATA not in self._root.names():
             self.manifest.base = dict(base)
             self._save()
-            self._take(source, name, self._root)
+            self._link_or_copy(source, name, self._root)
         else:
             with self._root.reach((PREVIOUS, key), make=0o700) as kept:
                 if DATA not in kept.names():
-                    self._take(source, name, kept)
+                    self._link_or_copy(source, name, kept)
                 conflicts = self._take_changes(kept, base, inside)
         self._note_merge(key)
         return conflicts
@@ -179,7 +179,7 @@ class SeededVolume:
         with source.reach(outer) as there, self._root.reach(folders) as here:
             self._copy(there, last, here, name)
 
-    def _take(self, source: Folder, name: str, target: Folder) -> None:
+    def _link_or_copy(self, source: Folder, name: str, target: Folder) -> None:
         """For a source that is removed afterwards. On the same disk, hard links need no room and no time."""
         try:
             self._copy(source, name, target, DATA, options="-al")

@@ -41,8 +41,11 @@ def test_edition_1_needs_nothing_that_the_last_release_lacks(tmp_path):
         )
 
 
-def test_a_run_without_a_profile_says_which_service_it_stops(tmp_path):
+def test_the_service_of_a_profile_stops_only_if_profiles_are_named(tmp_path):
     text = "services: {a: {image: 'a:1'}, b: {image: 'b:1', profiles: [%s]}}"
     job = canonicalize(read(tmp_path, text % "").job)
     result = read(tmp_path, text % "x", lambda *_: Deployed(job, 5))
+    assert [group.name for group in result.job.task_groups] == ["a", "b"]
+    result = read(tmp_path, text % "x" + "\n--- .env\nCOMPOSE_PROFILES=", lambda *_: Deployed(job, 5))
+    assert [group.name for group in result.job.task_groups] == ["a"]
     assert 'stops the service "b"' in render(result.warnings)
