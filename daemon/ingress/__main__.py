@@ -21,17 +21,16 @@ from daemon.aio.signal import Signal
 from daemon.config.settings import IngressNodeSettings
 from daemon.ingress import caddy, handover, reloads
 from daemon.ingress.access_log import AccessLog
-from daemon.ingress.certificates import CertificateServer, static_app
-from daemon.ingress.config import base_config, caddy_config
+from daemon.ingress.certificates import CertificateServer
+from daemon.ingress.config import base_config
 from daemon.ingress.forwarding import CLIENT_FILE, without_kind
+from daemon.ingress.loader import CertificateFilter, Loader
 from daemon.ingress.outliers import TICK_S, Outliers
 from daemon.ingress.probe import responds
-from daemon.ingress.site import DYNAMIC, STREAMS, Site
+from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
-from daemon.model.ingress import IngressConfig, KeyPair
-from daemon.model.route import TLS_MODES
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog
@@ -53,10 +52,8 @@ class Ingress:
         self._scope = scope
         self._upstreams = upstreams
         self._certificates = certificates
-        self._site = site
+        self._loader = Loader(site, upstreams)
         self._table = self._loading = self._loaded = Table()
-        #: what Caddy's configuration was made from.
-        self._source: tuple[IngressConfig, IngressNodeSettings] | None = None
         self._predecessors = handover.other_processes(Path())
         #: the Caddy of a predecessor, and why it runs in place of the configured one.
         self._fallback = self._fallback_reason = ""
@@ -68,8 +65,7 @@ class Ingress:
         self._watchdog: Watchdog | None = None
         self._taken_s = monotonic()
         self._problem = self._crash = ""
-        #: whether Caddy accepts each certificate of a variable. One that it rejects would fail the whole reload.
-        self._accepted: dict[KeyPair, bool] = {}
+        self._filter = CertificateFilter()
 
     def _on_log(self, data: bytes) -> None:
         self._log.feed(data, monotonic())
@@ -92,11 +88,12 @@ class Ingress:
         errors = self._log.errors(now_s) | {
             each.route.id: "Caddy rejects the certificate; replace it with one from another tool"
             for each in config.frontends
-            if (pair := config.certificates.get(each.route.host)) and not self._accepted.get(pair, True)
+            if (pair := config.certificates.get(each.route.host)) and self._filter.is_rejected(pair)
         }
         report = Report(
             version=self._loaded.config_version,
             problem=self._problem,
+            warning=self._fallback_reason,
             errors=errors,
             hanging=self._outliers.hanging(),
             release=encamp.__version__,
@@ -126,7 +123,7 @@ class Ingress:
             try:
                 await self._choose_program()
                 async with caddy.running(
-                    self._program, "run", base_config(self._site), self._log_fd
+                    self._program, "run", base_config(self._loader.site), self._log_fd
                 ) as process:
                     with closing(Watchdog(CADDY, process.pid, caddy.ping)) as self._watchdog:
                         if (code := await first(process.wait(), self._follow())) is not None:
@@ -134,18 +131,18 @@ class Ingress:
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
             self._loaded = Table()
-            self._source = None
+            self._loader.forget()
             await asyncio.sleep(began_s + _RETRY_S - monotonic())
 
     @property
     def _program(self) -> IngressNodeSettings:
         """The settings with which Caddy is started."""
-        settings = self._site.settings
+        settings = self._loader.site.settings
         return replace(settings, caddy=self._fallback) if self._fallback_reason else settings
 
     async def _choose_program(self) -> None:
         """A predecessor learns of no new instances, so it cannot stay if the new Caddy is broken. Raises: OSError."""
-        self._site = self._site._replace(settings=self._table.settings)
+        self._loader.site = self._loader.site._replace(settings=self._table.settings)
         self._fallback_reason = ""
         try:
             version = await caddy.version(self._program)
@@ -158,7 +155,7 @@ class Ingress:
                 "install it again, and restart the agent"
             )
             version = await caddy.version(self._program)
-        self._site = self._site._replace(version=version)
+        self._loader.site = self._loader.site._replace(version=version)
 
     async def watch_instances(self) -> None:
         """Runs for ever."""
@@ -197,13 +194,13 @@ class Ingress:
 
     async def _follow(self) -> None:
         """Reload Caddy after each change, until other settings need a new process."""
-        while _of_process(self._table.settings) == _of_process(self._site.settings):
+        while _of_process(self._table.settings) == _of_process(self._loader.site.settings):
             table = self._table
             if (
                 table.config_version == self._loaded.config_version
                 and table.settings == self._loaded.settings
             ):
-                self._problem = self._fallback_reason or self._site.problem
+                self._problem = self._loader.site.problem
                 await self._changed.wait_past(self._changed.value)
                 await asyncio.sleep(_BATCH_S)
                 continue
@@ -223,59 +220,20 @@ class Ingress:
 
     async def _reload(self, table: Table) -> None:
         """Raises: OSError."""
-        self._site = self._site._replace(settings=table.settings)
+        self._loader.site = self._loader.site._replace(settings=table.settings)
         if not self._loaded.is_needed and not self._predecessors:
             _check_ports(table)
-        config = await self._without_rejected_certificates(table.config)
+        config = await self._filter.apply(table.config, self._program)
         self._certificates.config = config
         if config.client is not None and config.client != self._loaded.config.client:
             caddy.write(CLIENT_FILE, config.client.chain + config.client.key, table.settings)
-        if self._source_of(config) != self._source:
-            self._source = None  # after a timeout, nobody knows which configuration Caddy has
-            await self._load(config)
-            self._source = self._source_of(config)
+        await self._loader.load(config)
         if not self._loaded.is_needed:
             try:
                 for port in (table.settings.http_port, table.settings.https_port):
                     reloads.prefer_newer_listener(port, table.settings)
             except OSError as error:
                 log.warning("a change of routes can drop new connections: %s", error)
-
-    def _source_of(self, config: IngressConfig) -> tuple[IngressConfig, IngressNodeSettings]:
-        if self._site.has(DYNAMIC):
-            config = replace(config, certificates={}, default_certificate=None)
-        return config, self._site.settings
-
-    async def _load(self, config: IngressConfig) -> None:
-        """Raises: OSError."""
-        while True:
-            site = self._site._replace(reloads=self._site.reloads + 1)
-            wanted = caddy_config(config, site)
-            self._upstreams.keeps_bodies = site.has(DYNAMIC)
-            try:
-                await caddy.load(wanted)
-            except caddy.Refused as error:
-                if "unknown field" not in str(error) or not self._site.has(STREAMS):
-                    raise
-                self._site = self._site.older()
-            else:
-                self._site = site
-                return
-
-    async def _without_rejected_certificates(self, config: IngressConfig) -> IngressConfig:
-        """Raises: OSError."""
-        hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls not in TLS_MODES}
-        own = {pair for host, pair in config.certificates.items() if host in hosts}
-        self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}
-        if new := own - self._accepted.keys():
-            are_all_good = await self._accepts(*new)
-            for pair in new:
-                self._accepted[pair] = are_all_good or await self._accepts(pair)
-        usable = {host: pair for host, pair in config.certificates.items() if self._accepted.get(pair, True)}
-        return replace(config, certificates=usable)
-
-    async def _accepts(self, *pairs: KeyPair) -> bool:
-        return await caddy.is_valid(self._program, {"apps": {"tls": static_app(*pairs)}})
 
 
 def _of_process(settings: IngressNodeSettings) -> tuple[object, ...]:

@@ -50,7 +50,7 @@ def program_of(processes: list[psutil.Process]) -> str:
 
 
 def kill(process: psutil.Process) -> None:
-    """Its Caddy ends with it."""
+    """Kill an ingress process. The Caddy that it has started ends too."""
     with suppress(psutil.Error):
         process.kill()
 

@@ -22,10 +22,11 @@ class Table(Wire, frozen=True, kw_only=True):
 
 
 class Report(Wire, frozen=True, kw_only=True):
-    """The response of the process. The first four fields are as in `IngressReport`."""
+    """The response of the process. The first five fields are as in `IngressReport`."""
 
     version: str = ""
     problem: str = ""
+    warning: str = ""
     errors: dict[str, str] = {}
     hanging: dict[str, tuple[str, ...]] = {}
     #: by route, since the agent has last asked for statistics.

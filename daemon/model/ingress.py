@@ -191,6 +191,8 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     version: str = ""
     #: why it serves nothing, or an outdated configuration.
     problem: str = ""
+    #: why it serves now, but would not after a reboot.
+    warning: str = ""
     #: by route: what has gone wrong in the last minutes.
     errors: dict[str, str] = {}
     #: the routes among those whose latest requests have all failed.

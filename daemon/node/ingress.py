@@ -157,10 +157,16 @@ class NodeIngress:
         problem = report.problem and (missing or report.problem)
         if table.is_needed and problem not in ("", self._report.problem):
             log.warning("%s", problem)
+        warning = report.warning
+        if missing and not problem:
+            warning = f"{missing}. The previous one still serves; install it, or correct client.ingress.caddy"
+        if warning not in ("", self._report.warning):
+            log.warning("%s", warning)
         self._report = replace(
             self._report,
             version=report.version,
             problem=problem,
+            warning=warning,
             errors=report.errors,
             hanging=report.hanging,
         )
@@ -169,8 +175,6 @@ class NodeIngress:
         """Another Caddy takes over from the running one. Raises: OSError."""
         if program is None:
             # a running Caddy must get new instances even while its package is being replaced
-            if self._stamp and self._given is None:
-                log.warning("there is no program %r, so %s stays in use", self._settings.caddy, self._caddy)
             return
         facts = os.stat(program)
         stamp = f"{facts.st_size} {facts.st_mtime_ns}"

@@ -41,6 +41,8 @@ class Backend(NamedTuple):
     fallbacks: tuple[Upstream, ...] = ()
     #: instances that are tried if there is none of either kind. They do not make the route count as served.
     suspects: tuple[Upstream, ...] = ()
+    #: there are canaries that need another transport or path than these instances.
+    omits_canaries: bool = False
 
     @property
     def is_served(self) -> bool:
@@ -163,10 +165,12 @@ class _Instances:
             suspects = tuple(sorted(self._suspects[route.id, transport, strip_path]))
             backend = Backend(claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects)
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
-        return max(
+        chosen = max(
             choices,
             key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served, bool(backend.suspects)),
         )
+        has_canaries = any(upstream.is_canary for upstream in choices[0].upstreams)
+        return chosen._replace(omits_canaries=has_canaries and chosen is not choices[0])
 
 
 def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:

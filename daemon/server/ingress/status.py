@@ -132,9 +132,10 @@ class Status:
             fatal.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
         fatal += filter(None, [self._routes.problems.get(route.id)])
         problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
+        problems += [f"ingress node {name}: {each.warning}" for name, each in self._reports if each.warning]
         problems += self._unreachable(backend)
         problems += self._hanging(backend)
-        problems += self._without_effect(route)
+        problems += self._without_effect(backend)
         reports = [report for _, report in self._reports]
         failure = self._routes.failure_of(backend, reports) if instances else None
         if failure is not None:
@@ -186,7 +187,13 @@ class Status:
         authority = route.host if port == usual else f"{route.host}:{port}"
         return f"{scheme}://{authority}{route.path}"
 
-    def _without_effect(self, route: Route) -> Iterator[str]:
+    def _without_effect(self, backend: Backend) -> Iterator[str]:
+        route = backend.claim.route
+        if route.canary_percent and backend.omits_canaries:
+            yield (
+                "its canaries get no requests despite canary_percent, because this version also changes strip_path, "
+                "protocol or the network mode; test them at their own addresses before you promote them"
+            )
         if route.sticky or not route.redirect_http:
             for name, report in self._reports:
                 if report.public_ports is None:
@@ -245,6 +252,11 @@ class Status:
                     node_id=node.id,
                     details=("See `encamp ingress status`.",),
                 )
+        working = {node.name: node.id for node in approved if not node.problem}
+        for name, report in self._reports:
+            if report.warning and name in working:
+                summary = f"ingress node {name}: {report.warning}"
+                yield Alert(id=f"node/{name}/ingress", summary=summary, node_id=working[name])
         is_unserved = self.is_broken or not (approved or self._routes.is_new)
         for backend in backends.values():
             health = healths.get((backend.claim.namespace, backend.claim.job_id))
