@@ -164,3 +164,13 @@ async def test_a_canary_gets_no_requests_before_its_promotion(user):
     await asyncio.sleep(40)
     assert [task.responds for task in user.tasks] == [True] * 3
     assert sorted(map(id, user.reached())) == sorted(map(id, stable))
+
+
+@pytest.mark.parametrize("strip_path", [False, True])
+@story(replace(SHOP, routes=(route(), route(path="/app"))))
+async def test_a_route_says_when_its_canaries_cannot_get_their_share(user, strip_path):
+    routes = (route(), route(path="/app", strip_path=strip_path, canary_percent=40))
+    await user.deploy(SHOP, routes=routes, canaries=1)
+    await asyncio.sleep(30)
+    listed = await user.call(api.ROUTE_LIST, api.ROUTE_LIST.request())
+    assert ("canaries get no requests" in str(listed)) is strip_path
