@@ -14,6 +14,8 @@ from plugins.syscalls import CLONE_NEWNET, setns
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
 _TIMEOUT_S, _SECOND_CHANCE_S = 3.0, 0.3
+#: with no other server to try, the only one gets all the time that resolvers wait.
+_ONLY_SERVER_S = 5.0
 #: as in the C library.
 _SERVERS_MAX = 3
 #: for how long a server that has not answered is asked last.
@@ -48,6 +50,7 @@ class Upstream:
         servers = [each for each in listed[:_SERVERS_MAX] or ("127.0.0.1",) if each not in self.own]
         now_s = asyncio.get_running_loop().time()
         self._penalized_until_s = {each: at for each, at in self._penalized_until_s.items() if at > now_s}
+        timeout_s = _TIMEOUT_S if len(servers) > 1 else _ONLY_SERVER_S
         failure = denial = None
         # the first server may know private names that the others deny, and may only have missed one packet
         skipped = self._penalized_until_s.keys() & servers[:1]
@@ -55,7 +58,7 @@ class Upstream:
             if denial and server not in skipped:
                 continue
             try:
-                async with asyncio.timeout(_SECOND_CHANCE_S if denial else _TIMEOUT_S):
+                async with asyncio.timeout(_SECOND_CHANCE_S if denial else timeout_s):
                     answer = await (_over_tcp if is_stream else _over_udp)(server, query, network)
             except (OSError, EOFError):
                 self._penalized_until_s.setdefault(server, now_s + _PENALTY_S)

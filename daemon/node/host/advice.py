@@ -25,6 +25,8 @@ class Host:
     firewall: Ufw | Firewalld | None = None
     #: the chain that keeps allocations from the agent's name server, or "".
     dns_blocker: str = ""
+    #: a route that overlaps the bridge's subnet, with its interface; or "".
+    overlapping_route: str = ""
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
 
@@ -51,6 +53,12 @@ def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
             text=f"the nftables chain `{host.dns_blocker}` keeps bridged tasks from resolving services",
             advice="Add this rule, also to the file of your rules, and restart the agent:",
             commands=(f"nft insert rule {host.dns_blocker} {rule}",),
+        )
+    if host.overlapping_route:
+        yield HostNote(
+            text=f"the route {host.overlapping_route} overlaps {config.client.bridge_network_subnet}, "
+            "which bridged tasks need",
+            advice="Set `client.bridge_network_subnet` to a free range, and restart the agent.",
         )
     if host.lacks_memory_cgroup:
         yield HostNote(

@@ -13,7 +13,7 @@ from daemon.node.host.advice import Host, notes
 from daemon.node.host.firewalls import Firewalld, Ufw
 from daemon.node.network import programs
 from daemon.node.network.blockage import dns_blocker
-from daemon.node.network.plan import Bridge
+from daemon.node.network.plan import Bridge, conflict
 from plugins.cgroups.detect import find_machine
 from plugins.fingerprint.files import text_of
 
@@ -28,6 +28,7 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         own=next((each for each in interfaces if each.address == address), None),
         firewall=_firewall([bridge.name, *(each.device for each in interfaces)]),
         dns_blocker=dns_blocker(bridge) if config.client.serve_dns else "",
+        overlapping_route=conflict(bridge, text_of(Path("/proc/self/net/route"))),
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )

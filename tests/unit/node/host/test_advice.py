@@ -96,3 +96,9 @@ def test_no_output_of_a_firewall_gives_other_advice_than_an_empty_one(seed):
 )
 def test_an_earlier_denial_of_the_bridge_counts(rules, is_denied):
     assert denies_bridge(Bridge(), "".join(f"-A ufw-user-input {rule}\n" for rule in rules)) == is_denied
+
+
+def test_a_route_that_overlaps_the_bridge_is_named():
+    (note,) = notes(Host([WAN, LAN], LAN, overlapping_route="172.16.0.0/12 of vpn"), CONFIG)
+    assert "172.16.0.0/12 of vpn" in note.text
+    assert "bridge_network_subnet" in note.advice
