@@ -79,6 +79,8 @@ class Assessor:
         # whatever `health_check` says, routes send requests only to instances that pass
         self._is_routed = bool(group.routed)
         self._reads_checks |= self._is_routed
+        # for health, the route reports them
+        self._hanging = state.hanging_allocs if self._is_routed and purpose is not Purpose.HEALTH else ()
         self._grants = state.grants(job.key)
         self._restarted = state.restarted(job.key)
         #: job version -> whether checks count for its allocations.
@@ -135,7 +137,7 @@ class Assessor:
 
     def _proven(self, allocs: list[Allocation]) -> list[str]:
         """A shortcut with the same result as `of`: without checks or restarts, a verdict of health stays true."""
-        if self._restarted or self._grants or self._group.has_checks:
+        if self._restarted or self._grants or self._hanging or self._group.has_checks:
             return []
         version = self._job.version
         return [
@@ -226,6 +228,8 @@ class Assessor:
 
     def _passing_since_ns(self, alloc: Allocation) -> int | None:
         """Since when its checks pass; None: they do not; 0: it has none, or the time is not recorded."""
+        if alloc.id in self._hanging:
+            return None
         if alloc.job_version not in self._is_checked:
             self._is_checked[alloc.job_version] = self._reads_checks and self._spec(alloc).has_checks
         if not self._is_checked[alloc.job_version]:

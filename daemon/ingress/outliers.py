@@ -93,14 +93,12 @@ class Outliers:
         self, frontends: Sequence[Frontend], responded: set[str], abandoned: Collection[str]
     ) -> None:
         now_s = _now_s()
-        self._timeouts.expire(now_s)
+        self._timeouts.expire(now_s, {instance for pool in self._table().pools.values() for instance in pool})
         for frontend in frontends:
-            # on a sticky route, one client with slow requests would cost the others their sessions
-            if not frontend.route.sticky:
-                pool = self._pool(frontend)
-                good = {instance for instance in pool if _name(instance) in responded}
-                bad = {instance for instance in pool if _name(instance) in abandoned}
-                self._timeouts.observe(pool, good, bad, now_s)
+            pool = self._pool(frontend)
+            good = {instance for instance in pool if _name(instance) in responded}
+            bad = {instance for instance in pool if _name(instance) in abandoned}
+            self._timeouts.observe(pool, good, bad, now_s, is_sticky=bool(frontend.route.sticky))
 
     def hanging(self) -> dict[str, tuple[str, ...]]:
         """By route: the addresses of the instances that have long been ejected."""

@@ -82,9 +82,6 @@ def unknown_client(site: Site) -> Iterator[Json]:
     """Matchers for the requests for which only the address of a proxy is known."""
     if proxies := site.settings.trusted_proxies + site.settings.proxy_protocol:
         yield client_in(proxies, site)
-    if _trusts_headers(site):
-        # negated twice, because the matcher of a route may have an expression too
-        yield {"not": [{"not": [_peer_in(site.settings.trusted_proxies) | _HAS_UNREADABLE_ENTRY]}]}
 
 
 def ended_tls(site: Site) -> Json | None:
@@ -99,6 +96,11 @@ def ended_tls(site: Site) -> Json | None:
 def header_cleanup(site: Site) -> Iterator[Json]:
     """Routes that come first. Applications trust these headers, so no client may set them, even through a proxy."""
     yield {"handle": [{"handler": "headers", "request": {"delete": _FORGED}}]}
+    if _trusts_headers(site):
+        yield {
+            "match": [_HAS_UNREADABLE_ENTRY],
+            "handle": [{"handler": "vars", "client_ip": "{http.request.remote.host}"}],
+        }
     corrected = {
         name: [{"search_regexp": ".+", "replace": client_address(site)}] for name in _OTHER_ADDRESSES
     }

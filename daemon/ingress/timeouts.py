@@ -46,9 +46,13 @@ class Timeouts:
         responded: Collection[Upstream],
         timed_out: Collection[Upstream],
         now_s: float,
+        *,
+        is_sticky: bool = False,
     ) -> None:
         """`responded` and `timed_out`: instances of this pool, since the last call."""
-        needed = _IN_A_ROW if self._refuted_s.keys().isdisjoint(pool) else _IN_A_ROW_IF_USUAL
+        # on a sticky route, one client with slow requests must not soon cost the others their sessions
+        is_usual = is_sticky or not self._refuted_s.keys().isdisjoint(pool)
+        needed = _IN_A_ROW_IF_USUAL if is_usual else _IN_A_ROW
         for instance in pool:
             if instance in responded:
                 if self._series.pop(instance, None) or instance in timed_out:
@@ -70,10 +74,13 @@ class Timeouts:
     def forget(self, instance: Upstream) -> None:
         self._series.pop(instance, None)
 
-    def expire(self, now_s: float) -> None:
+    def expire(self, now_s: float, listed: Collection[Upstream]) -> None:
+        """`listed`: the instances of all pools. One that returns to its pool has been restarted or replaced."""
         self._refuted_s = {each: at_s for each, at_s in self._refuted_s.items() if at_s > now_s - _USUAL_S}
         self._series = {
-            each: series for each, series in self._series.items() if series.last_s > now_s - _KEPT_S
+            each: series
+            for each, series in self._series.items()
+            if each in listed and series.last_s > now_s - _KEPT_S
         }
 
     def is_ejected(self, instance: Upstream, now_s: float) -> bool:

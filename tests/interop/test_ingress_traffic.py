@@ -81,6 +81,24 @@ def test_a_hanging_instance_costs_few_requests_and_is_reported(machines, caddy, 
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("change", ["restart", "update"])
+def test_planned_work_begins_with_the_instance_that_hangs(machines, change):
+    node, *_, desk = machines
+    form_cluster(node)
+    run(node, routed(route=PLAIN, count=2))
+    last = max(json.loads(node.as_root("job", "allocs", "-json", "shop")), key=lambda alloc: alloc["Name"])
+    process_of(last["ID"]).send_signal(signal.SIGSTOP)
+    with Load(Browser(desk, node, timeout=1)):
+        wait_for("the alert", lambda: "/hanging" in node.as_root("alerts", code=None), 90)
+    with Load(Browser(desk, node, timeout=3)) as load:
+        if change == "restart":
+            node.as_root("job", "restart", "shop")
+        else:
+            run(node, routed(route=PLAIN, count=2, version="2"))
+    assert not load.failed
+
+
+@pytest.mark.long
 def test_requests_wait_for_an_instance_only_at_the_beginning_of_an_outage(machines, caddy):
     node, *_, desk = machines
     form_cluster(node, caddy=caddy)

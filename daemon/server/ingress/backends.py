@@ -11,16 +11,16 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.health.routing import is_last_resort
-from daemon.model.addresses import parse_ip_without_zone
+from daemon.model.addresses import host_port, parse_ip_without_zone
 from daemon.model.alloc import Allocation
 from daemon.model.connect import AUTHORITY as MESH
-from daemon.model.ingress import Transport, Upstream
+from daemon.model.ingress import IngressReport, Transport, Upstream
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
@@ -283,6 +283,25 @@ def _transport(job: Job, group: TaskGroup | None, route: Route) -> Transport:
     if group is not None and group.has_own_network:
         return Transport(is_http2=route.protocol == "h2c", authority=MESH, server_name=backend_name(*job.key))
     return Transport(is_http2=route.protocol == "h2c")
+
+
+def hanging_addresses(backend: Backend, reports: Iterable[IngressReport]) -> set[str]:
+    """The addresses of the backend's instances that an ingress node has found to hang."""
+    reported = {address for report in reports for address in report.hanging.get(backend.claim.route.id, ())}
+    if not reported:
+        return reported
+    return reported & {host_port(instance.address, instance.port) for instance in backend.upstreams}
+
+
+def allocs_at(state: State, claim: Claim, addresses: set[str]) -> Iterator[str]:
+    """The ids of the allocations that serve a route at these addresses."""
+    for alloc in state.allocs_by_job(claim.namespace, claim.job_id, brief=True):
+        version = state.job_version(claim.namespace, claim.job_id, alloc.job_version)
+        if alloc.terminal or version is None or (group := version.group(alloc.task_group)) is None:
+            continue
+        upstreams = filter(None, (_upstream(state, alloc, group, label) for _, _, label in group.routed))
+        if any(host_port(upstream.address, upstream.port) in addresses for upstream in upstreams):
+            yield alloc.id
 
 
 def _upstream(state: State, alloc: Allocation, group: TaskGroup, label: str) -> Upstream | None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
+from collections.abc import Iterator
 
-from daemon.model.ingress import FailingRoutes, RouteFailure
+from daemon.model.ingress import FailingRoutes, IngressReport, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.ingress.backends import allocs_at, hanging_addresses
 from daemon.server.ingress.routes import RouteController
 from daemon.server.ingress.status import Status
 from daemon.state.changes import Changes
@@ -38,6 +40,7 @@ class RouteFailureController(Controller):
         state = self._context.state
         stored = {row.key: row.routes for row in state.table("failing_routes").values()}
         self._is_idle = not (stored or state.routes.claims)
+        state.hanging_allocs = frozenset(() if self._is_idle else self._hanging_allocs())
         if self._is_idle:
             return None
         found = self._failing({id_ for routes in stored.values() for id_ in routes})
@@ -49,11 +52,22 @@ class RouteFailureController(Controller):
             await self._context.propose(FailingRoutesPut(time_ns=self._context.clock.now_ns(), rows=rows))
         return _INTERVAL_S
 
+    def _reports(self) -> list[IngressReport]:
+        return [report for node, report in self._routes.nodes() if report and self._routes.is_approved(node)]
+
+    def _hanging_allocs(self) -> Iterator[str]:
+        reports = self._reports()
+        for backend in self._routes.backends.values():
+            addresses = hanging_addresses(backend, reports)
+            # if ingress nodes blame all instances between them, the fault is in the network
+            if 0 < len(addresses) < len(backend.upstreams):
+                yield from allocs_at(self._context.state, backend.claim, addresses)
+
     def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
         routes = self._routes
         state = self._context.state
         status = Status(state, routes, self._context.clock.wall_ns())
-        reports = [report for node, report in routes.nodes() if report and routes.is_approved(node)]
+        reports = self._reports()
         # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
         is_unserved = status.is_broken and bool(state.routes.settings.approved)
         suspects = {

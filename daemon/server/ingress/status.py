@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
 from daemon.health.job_health import Assessment
-from daemon.model.addresses import host_port, is_loopback
+from daemon.model.addresses import is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
@@ -15,7 +15,7 @@ from daemon.model.ingress import CHALLENGE_PATH, HostCertificate, IngressReport
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
-from daemon.server.ingress.backends import Backend, address_of
+from daemon.server.ingress.backends import Backend, address_of, hanging_addresses
 from daemon.server.ingress.failures import error_share
 from daemon.server.ingress.routes import RouteController
 from daemon.state.job_index import JobKey
@@ -205,11 +205,7 @@ class Status:
 
     def _hanging(self, backend: Backend) -> list[str]:
         claim = backend.claim
-        reported = {
-            address for _, report in self._reports for address in report.hanging.get(claim.route.id, ())
-        }
-        if reported:
-            reported &= {host_port(instance.address, instance.port) for instance in backend.upstreams}
+        reported = hanging_addresses(backend, (report for _, report in self._reports))
         if not reported:
             return []
         return [
@@ -261,6 +257,15 @@ class Status:
         for backend in backends.values():
             health = healths.get((backend.claim.namespace, backend.claim.job_id))
             yield from self._alerts_of(backend, health, is_unserved=is_unserved)
+        # an instance has one alert, however many routes lead to it
+        hanging: dict[str, Claim] = {}
+        for id_ in sorted(backends):
+            for text in self._hanging(backends[id_]):
+                hanging.setdefault(text, backends[id_].claim)
+        for text, claim in hanging.items():
+            yield _alert(
+                claim, f"{claim.route.id}/hanging", f"route {claim.route.id}: {text}", is_critical=False
+            )
         claims = {each.claim.route.host: each.claim for each in backends.values()}
         for host, served in self._routes.served.items():
             if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
@@ -277,8 +282,6 @@ class Status:
             yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
         for text in self._unreachable(backend):
             yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
-        for text in self._hanging(backend):
-            yield _alert(claim, f"{id_}/hanging", f"route {id_}: {text}", is_critical=False)
         if problem := self._unavailability(backend, health, is_unserved=is_unserved):
             yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
         if _instances(backend) and (

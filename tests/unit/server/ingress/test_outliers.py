@@ -103,3 +103,13 @@ async def test_a_url_that_is_slow_everywhere_ejects_nothing(world):
     await world.ejected_after(1, abandoned=[B], responded=[A])
     for slow, quick in [(A, B), (B, A)] * 20:
         assert not await world.ejected_after(3, abandoned=[slow], responded=[quick])
+
+
+async def test_a_sticky_instance_is_ejected_after_many_timeouts_until_it_is_restarted(world):
+    world.serve(A, B, sticky="cookie")
+    assert not await world.ejected_after(4, abandoned=[A], responded=[B])
+    assert await world.ejected_after(4, abandoned=[A], responded=[B]) == {A}
+    world.serve(B, sticky="cookie")
+    await world.ejected_after(1)
+    world.serve(A, B, sticky="cookie")
+    assert not await world.ejected_after(1)
