@@ -43,13 +43,15 @@ class VolumeRestoreRequest(VolumeMoveRequest, frozen=True, kw_only=True):
     """Replace the data of a volume by a snapshot; "": the newest. `force`: also if its node is unreachable."""
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("with_companions", "cluster", "skip_space_check"), PAUSES_SINCE
+        ("with_companions", "cluster", "skip_space_check", "excluded"), PAUSES_SINCE
     )
 
     snapshot: str = ""
     force: bool = False
     #: with the other volumes of its application, from the same backup and in one switch.
     with_companions: bool = False
+    #: the names of those among them that keep their data.
+    excluded: Annotated[tuple[Text, ...], Meta(max_length=1000)] = ()
     #: the writer of the snapshot, where several clusters have written.
     cluster: Annotated[str, Meta(max_length=64)] = ""
     skip_space_check: bool = False

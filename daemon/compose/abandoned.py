@@ -40,22 +40,41 @@ def abandoned(job: Job, needs: Needs, edition: Edition) -> Iterator[str]:
 
 
 def covered(job: Job, edition: Edition) -> dict[str, dict[str, str]]:
-    """By anonymous volume: its folders that new mounts would hide if the image has a VOLUME there, with a name."""
+    """By volume: its folders that new mounts would hide, each with its name in a message."""
     found: dict[str, dict[str, str]] = {}
     if edition.job is None or not edition.is_current:
         return found
     known = {(mount.service, mount.target) for mount in _mounts(edition.job, {})}
     groups = {task.name: group.name for group in edition.job.task_groups for task in group.tasks}
     for mount in _mounts(job, {}):
-        volume = anonymous_name(job.id, groups.get(mount.service, ""))
-        if (
-            volume in edition.volumes
-            and (mount.service, mount.target) not in known
-            and mount.source != _ANONYMOUS
-        ):
-            folder = anonymous_folder("0", mount.service, mount.target)
-            found.setdefault(volume, {})[folder] = f'{mount.target} of "{mount.service}"'
+        if (mount.service, mount.target) in known or mount.source == _ANONYMOUS:
+            continue
+        # the image may have a VOLUME there
+        anonymous = anonymous_name(job.id, groups.get(mount.service, ""))
+        places = [(anonymous, anonymous_folder("0", mount.service, mount.target))]
+        former = _folder_at(edition.job, mount)
+        if former and mount.is_writable and mount.source != _in_words(*former):
+            places.append(former)
+        for volume, folder in places:
+            if volume in edition.volumes:
+                found.setdefault(volume, {})[folder] = f'{mount.target} of "{mount.service}"'
     return found
+
+
+def _folder_at(job: Job, new: _Mount) -> tuple[str, str] | None:
+    """The volume, and the folder in it, that the service can write at the path of a new mount."""
+    for group in job.task_groups:
+        task = group.task(new.service)
+        mounts = task.volume_mounts if task is not None else ()
+        for outer in sorted(mounts, key=lambda mount: mount.destination, reverse=True):
+            if new.target.startswith(f"{outer.destination.rstrip('/')}/") and not outer.read_only:
+                inner = os.path.relpath(new.target, outer.destination)
+                return group.volumes[outer.volume].source, os.path.join(outer.subpath, inner)
+    return None
+
+
+def _in_words(volume: str, subpath: str) -> str:
+    return f'{subpath} of the volume "{volume}"' if subpath else f'the volume "{volume}"'
 
 
 def must_stop_first(job: Job, edition: Edition) -> Iterator[str]:
@@ -148,7 +167,7 @@ def _mounts(job: Job, paths: dict[str, str]) -> Iterator[_Mount]:
 def _volume_mounts(group: TaskGroup, task: Task, paths: dict[str, str]) -> Iterator[_Mount]:
     for mount in task.volume_mounts:
         name = group.volumes[mount.volume].source
-        source = f'{mount.subpath} of the volume "{name}"' if mount.subpath else f'the volume "{name}"'
+        source = _in_words(name, mount.subpath)
         if name in paths:
             source = os.path.normpath(f"{paths[name]}/{mount.subpath}")
         yield _Mount(task.name, mount.destination, source, not mount.read_only, takes_copies=bool(mount.seed))

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from daemon.compose import forms
 from daemon.compose.edition import Edition
-from daemon.compose.folders import folder_name, relative_mounts
+from daemon.compose.folders import folder_name, has_files, relative_mounts
 from daemon.compose.project import Options, Project
 from daemon.compose.service import Service
 
@@ -73,6 +73,7 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
     if mount is not None and (record is None or record.is_superseded):
         message = f'the relative paths are in the volume "{volume}", so edits in this folder have no effect'
         mount.service.warn(mount.entry, message, "`encamp volume status` shows its directory")
+        _refuse_new_files(services, edition, volume)
     elif (
         mount is not None
         and record is not None
@@ -81,6 +82,23 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
     ):
         mount.service.warn(mount.entry, f"the relative paths stay in {record.path} on the node")
     return InPlace(record.path if record is not None else directory, volume)
+
+
+def _refuse_new_files(services: list[Service], edition: Edition, volume: str) -> None:
+    """The service would find an empty directory in their place."""
+    if edition.job is None:
+        return
+    tasks = (task for group in edition.job.task_groups for task in group.tasks)
+    known = {mount.subpath or "." for task in tasks for mount in task.volume_mounts if mount.volume == volume}
+    for mount in relative_mounts(services):
+        inner = Path(os.path.relpath(mount.path, mount.service.project.folder))
+        is_new = ".." not in inner.parts and not any(map(inner.is_relative_to, known))
+        if is_new and has_files(mount.path):
+            message = (
+                f'{inner} would not reach the service, because the project runs in the volume "{volume}"'
+            )
+            advice = f"move it into the directory that `encamp volume status {volume}` shows"
+            mount.service.error(mount.entry, message, advice)
 
 
 def _is_new(project: Project, edition: Edition) -> bool:

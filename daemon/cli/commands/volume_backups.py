@@ -103,6 +103,13 @@ def confirm(session: Session, volume: str) -> None:
     is_flag=True,
     help="With -job: also restore the other volumes of jobs that share one with it.",
 )
+@option(
+    "-exclude",
+    "excluded",
+    multiple=True,
+    metavar="VOLUME",
+    help="With -job: a volume that keeps its data, such as one that is newer than the backup. Can be repeated.",
+)
 @option("-snapshot", default=None, metavar="ID", help="The snapshot to restore. Default: the newest.")
 @option(
     "-cluster", default="", metavar="ID", help="Whose snapshots to restore, if several clusters have written."
@@ -133,6 +140,8 @@ def restore(
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
+    if wishes["excluded"] and not job:
+        raise InvalidInput("-exclude needs -job")
     if wishes["snapshot"] == "":
         # as from an unset shell variable; 0.4 has accepted it
         session.console.warn("-snapshot is empty, so the newest snapshot is restored")
@@ -155,7 +164,7 @@ def restore(
         if wishes["force"]:
             _await_verdicts(session, session.namespace)
         own = _of_job(session, job)
-        volumes = _with_snapshot(session, own, wishes["snapshot"])
+        volumes = _with_snapshot(session, _without(own, wishes["excluded"]), wishes["snapshot"])
         if not with_linked:
             _require_unlinked(session, job, own)
         _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
@@ -184,6 +193,16 @@ def _of_job(session: Session, job: str) -> list[DynamicVolume]:
     if without := [each.name for each in volumes if not each.backup]:
         session.console.warn(f"these volumes have no backup block, and are left out: {', '.join(without)}")
     return [each for each in volumes if each.backup]
+
+
+def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[DynamicVolume]:
+    """Raises: InvalidInput."""
+    names = {volume.name for volume in volumes}
+    if not set(excluded) < names:
+        raise InvalidInput(
+            f"-exclude takes some, but not all, of the job's volumes: {', '.join(sorted(names))}"
+        )
+    return [volume for volume in volumes if volume.name not in excluded]
 
 
 def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) -> None:

@@ -130,7 +130,7 @@ class Backups:
                 raise
             raise ResticError(
                 f'volume "{member.record.copy_of}" has no repository: it was never backed up, or the storage is not '
-                f"mounted. Any other volumes can be restored one by one ({error.message})"
+                f"mounted. With -job, -exclude leaves it out ({error.message})"
             ) from None
         if self._operation.performer:
             snapshots = await member.restic.with_sizes(snapshots, member.order.measured, member.stored)

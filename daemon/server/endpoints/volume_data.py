@@ -95,6 +95,7 @@ class VolumeDataEndpoints:
         """Begin a restore. Raises: NotFound, InvalidInput, Conflict."""
         volume, controller = self._volume(request), self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
+        volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
         repositories = {
             each.name: choose_snapshot(
                 self._named(each.namespace, each.name, call), each, request.snapshot
@@ -254,8 +255,7 @@ class VolumeDataEndpoints:
     async def check_seed(self, request: api.SeedRequest, call: Call) -> api.SeedResponse:
         """Pass on the node's comparison. Raises: InvalidInput."""
         volume = self._volume(request)
-        suffix = ".anonymous" if request.hidden else SEEDED_SUFFIX
-        if (request.hidden or request.digests) and not volume.name.endswith(suffix):
+        if request.digests and not volume.name.endswith(SEEDED_SUFFIX):
             raise InvalidInput(f'volume "{volume.name}" has no such mount of a Compose project')
         if not all(path.split("/")[0] == DATA and ".." not in path.split("/") for path in request.digests):
             raise InvalidInput(f"the paths of a seed must be below {DATA}")

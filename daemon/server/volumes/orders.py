@@ -135,7 +135,7 @@ class Members:
         found = {name: [each for each in own if each in allowed] for name, own in listings.items()}
         for name, own in found.items():
             if not own:
-                raise NotFound(f'volume "{name}" has no snapshot to restore; restore the others one by one')
+                raise NotFound(f'volume "{name}" has no snapshot to restore; -exclude leaves it out')
         return found
 
 
@@ -146,7 +146,7 @@ def _same_backup(listings: Mapping[str, Sequence[Snapshot]], wanted: str) -> dic
     if not named.backup_id or not (found := taken_together(listings, named.backup_id)):
         raise Conflict(
             f"not all of the volumes {', '.join(listings)} have a snapshot from the same backup as {wanted}; choose "
-            "another one, or restore them one by one"
+            "another one, or leave out the newer volumes with -exclude"
         )
     return found
 

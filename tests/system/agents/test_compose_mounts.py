@@ -54,7 +54,12 @@ class Project:
     def file(self):
         own = IDLE | {"volumes": self.mounts, "environment": {"VERSION": self.version}}
         services = {self.service: own} | self.others
-        whole = {"name": "shop", "x-encamp": self.settings, "services": services, "volumes": {"named": {}}}
+        whole = {
+            "name": "shop",
+            "x-encamp": self.settings,
+            "services": services,
+            "volumes": {"named": {}, "newer": {}},
+        }
         (self.folder / "compose.yaml").write_text(json.dumps(whole))
         return str(self.folder / "compose.yaml")
 
@@ -203,12 +208,35 @@ def test_a_project_is_backed_up_and_restored_as_a_whole(agent, private_engine, t
     agent.run("volume", "backup", "-job", "shop", limit_s=300)
     saved = project.written
     project.check_and_write("later")
-    agent.run("volume", "restore", "-job", "shop", limit_s=300)
+    project.mounts.append("newer:/newer")
+    project.run()
+    assert "-exclude" in agent.run("volume", "restore", "-job", "shop", limit_s=300, check=False).stderr
+    agent.run("volume", "restore", "-job", "shop", "-exclude", "shop-newer", limit_s=300)
     project.written = saved
     project.check_and_write("restored")
     project.update()
     project.check_and_write("updated")
     assert (project.folder / "app.db").read_text() == ("" if folder == "shop" else "saved,later,")
+
+    (project.folder / "new.conf").write_text("new")
+    project.mounts.append("./new.conf:/new.conf:ro")
+    refusal = project.run(check=False).stderr
+    if folder == "shop":
+        assert project.shell("cat /new.conf") == "new"
+    else:
+        assert "would not reach" in refusal
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("outer", ["named", "settings", "empty"])
+def test_a_new_mount_below_another_hides_no_files_unasked(agent, private_engine, tmp_path, outer):
+    project = Project(agent, private_engine, tmp_path / "shop")
+    project.run()
+    project.shell(f"mkdir /{outer}/uploads && echo mine >/{outer}/uploads/file")
+    project.mounts.append(f"newer:/{outer}/uploads")
+    assert "would hide the data" in project.run(check=False).stderr
+    project.mounts[-1] = f"newer:/{outer}/unused"
+    project.run()
 
 
 @pytest.mark.long
