@@ -129,9 +129,17 @@ def check_edits(session: Session, job: Job, needs: Needs, winner: str = "") -> N
             "-prefer has no effect: it applies only to files that were edited since the last run"
         )
     if files and not winner:
+        reason = _conflict_in_words(files)
         raise Conflict(
-            clean(
-                f'the job "{job.id}" was not updated: both you and its services have changed {", ".join(files[:10])}. '
-            )
+            clean(f'the job "{job.id}" was not updated: {reason}. ')
             + "Choose with `encamp job run -prefer folder` or `-prefer service`"
         )
+
+
+def _conflict_in_words(files: list[str]) -> str:
+    reasons = []
+    if edited := [file for file in files if os.path.lexists(file)]:
+        reasons.append(f"both you and its services have changed {', '.join(edited[:10])}")
+    if missing := [file for file in files if file not in edited]:
+        reasons.append(f"this folder lacks {', '.join(missing[:10])}, which may be data of its services")
+    return "; ".join(reasons)

@@ -326,6 +326,8 @@ class Networks:
             except NetworkProblem:
                 self._leases.update(ended)
                 raise
+            mapped = (mapping for lease in ended.values() for mapping in lease.mappings)
+            programs.forget_flows(self.bridge, (each.port for each in mapped if "udp" in each.protocols))
             # rules that stay behind admit nobody, and must not keep a lease that has never had them
             self._try(lambda: self._isolate(ended.values()))
             self._try(lambda: self._release(ended.values()))

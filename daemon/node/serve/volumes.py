@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, Unavailable
+from daemon.model.seeds import ABSENT
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
@@ -48,7 +49,8 @@ class VolumeEndpoints:
             with seeded.opened(path) as volume:
                 conflicts = volume.conflicts(request.digests)
                 if request.wins is not None:
-                    volume.prefer({each: request.digests[each] for each in conflicts} if request.wins else {})
+                    winners = conflicts if request.wins else ()
+                    volume.prefer({each: request.digests.get(each, ABSENT) for each in winners})
                 return conflicts
 
         path = await self._manager().path(request.storage_id)

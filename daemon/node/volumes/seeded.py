@@ -35,7 +35,9 @@ class Manifest(msgspec.Struct):
 
     #: the digests of the last seed.
     base: dict[str, str] = {}
-    #: those of seeds that an operator prefers to what the service has written.
+    #: the permissions of its files.
+    modes: dict[str, int] = {}
+    #: the digests of seeds that an operator prefers to what the service has written.
     preferred: dict[str, str] = {}
     #: the latest seeds and copies that were merged. The restart of an older version must not bring its files back.
     merged: list[str] = []
@@ -52,8 +54,29 @@ class SeededVolume:
             self.manifest = msgspec.json.decode(file.read(_MANIFEST_BYTES_MAX), type=Manifest)
 
     def conflicts(self, seed: Mapping[str, str]) -> list[str]:
-        """The files that both this seed and the service have changed."""
-        return [path for path in sorted(seed) if self._outcome(path, seed[path]) is Outcome.CONFLICT]
+        """The files that both this seed and the service have changed, and those that the seed may only lack."""
+        return sorted(path for path, outcome in self._outcomes(seed) if outcome is Outcome.CONFLICT)
+
+    def _outcomes(self, seed: Mapping[str, str]) -> Iterator[tuple[str, Outcome]]:
+        """Removals come first, because a folder may take the place of a file."""
+        missing = sorted(self.manifest.base.keys() - seed.keys())
+        removal = Outcome.CONFLICT if missing and self._may_hold_data(seed) else Outcome.REPLACE
+        for path in missing:
+            if self._outcome(path, ABSENT) is Outcome.REPLACE:
+                yield path, removal
+        for path, digest in seed.items():
+            yield path, self._outcome(path, digest)
+
+    def _may_hold_data(self, seed: Mapping[str, str]) -> bool:
+        """Another checkout lacks the files of a database, which needs even those that it has not rewritten."""
+        if all(os.path.basename(path).startswith(".") for path in seed):
+            return True
+        base = self.manifest.base
+        paths = (DATA + inner for inner, facts in _walk(self._root, DATA) if not stat.S_ISDIR(facts.st_mode))
+        try:
+            return any(path not in base or _digest(self._root, path) != base[path] for path in paths)
+        except FileNotFoundError:
+            return True  # the service has just removed a file
 
     def prefer(self, seed: Mapping[str, str]) -> None:
         """Let these files win when they are merged, in place of those that were preferred before."""
@@ -86,10 +109,8 @@ class SeededVolume:
             if stat.S_ISREG(facts.st_mode)
         }
         conflicts = []
-        # removals first, because a folder may take the place of a file
-        for path in (*sorted(self.manifest.base.keys() - seed.keys()), *seed):
-            outcome = self._outcome(path, seed.get(path, ABSENT))
-            if outcome is Outcome.CONFLICT and self.manifest.preferred.get(path) != seed[path]:
+        for path, outcome in self._outcomes(seed):
+            if outcome is Outcome.CONFLICT and self.manifest.preferred.get(path) != seed.get(path, ABSENT):
                 conflicts.append(path)
             elif outcome is not Outcome.KEEP:
                 origin = name + path.removeprefix(DATA)
@@ -102,12 +123,23 @@ class SeededVolume:
                 self._set_aside(path, key, stays=False)
                 if path in seed:
                     self._put(source, origin, path, entries)
+        self._apply_modes({path: entries[path].st_mode & 0o777 for path in seed})
         self.manifest.base = seed
         self.manifest.preferred = {
-            path: digest for path, digest in self.manifest.preferred.items() if digest != seed.get(path)
+            path: digest
+            for path, digest in self.manifest.preferred.items()
+            if digest != seed.get(path, ABSENT)
         }
         self._note_merge(key)
         return conflicts
+
+    def _apply_modes(self, modes: dict[str, int]) -> None:
+        """Follow a `chmod +x` or `-x`. The other bits depend on a checkout's umask, and a service may set its own."""
+        for path, mode in modes.items():
+            if (self.manifest.modes.get(path, mode) ^ mode) & stat.S_IXUSR:
+                with suppress(OSError), open(_open(self._root, path), "rb") as file:
+                    os.fchmod(file.fileno(), mode)
+        self.manifest.modes = modes
 
     def merge_copy(
         self, key: str, source: Folder, name: str, base: Mapping[str, str], inside: str

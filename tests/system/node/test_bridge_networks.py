@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import select
 import shlex
 import shutil
 import socket
@@ -217,12 +218,17 @@ async def test_a_client_that_goes_on_over_udp_reaches_the_next_allocation_with_t
                     return ""
 
             static = replace(port("u", 20001, 8080), static=True)
+            # another allocation keeps the bridge and its rules in place
+            await server.status(server.place(bridged(echo())), "running")
             for word in ("one", "two"):
                 job = bridged(echo(word, word), job_id=word)
                 alloc = server.place(job, allocated_resources=ports(job, static))
                 await until(lambda word=word: heard() == word, word)
                 server.stop(alloc)
                 await server.status(alloc, "complete")
+            with socket.socket(type=socket.SOCK_DGRAM) as program:
+                program.bind((HERE, 20001))
+                await until(lambda: heard() or select.select([program], [], [], 0)[0], "a packet on the node")
 
 
 @pytest.mark.parametrize("is_on", [True, False], ids=["on", "off"])

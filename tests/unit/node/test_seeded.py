@@ -34,7 +34,7 @@ def volume(tmp_path):
 def test_an_edit_arrives_unless_the_service_has_written_the_file(volume, written, edited):
     file = volume.data / "db"
     file.write_text(written)
-    conflicts = volume.merge("second", db=edited)
+    conflicts = volume.merge("second", db=edited, other="new")
     # the restart of the older version
     volume.merge("first", db="base")
     assert (file.read_text() if file.exists() else None) == (edited if written == "base" else written)
@@ -51,7 +51,7 @@ def test_a_replica_that_still_runs_goes_on_writing_to_the_same_file(volume):
 
 def test_a_database_with_a_journal_counts_as_written(volume):
     (volume.data / "db-wal").write_text("rows")
-    volume.merge("second")
+    volume.merge("second", other="new")
     assert (volume.data / "db").exists()
 
 
@@ -63,3 +63,22 @@ def test_no_link_of_a_service_is_followed(volume, tmp_path):
         opened.prefer({"data/db": hashlib.sha256(b"edited").hexdigest()})
     volume.merge("second", db="edited")
     assert (outside.read_text(), (volume.data / "db").read_text()) == ("base", "edited")
+
+
+@pytest.mark.parametrize("is_preferred", [False, True])
+@pytest.mark.parametrize(("written", "left"), [("log", "README"), (None, ".gitkeep")])
+def test_a_checkout_without_the_data_removes_it_only_if_told(volume, written, left, is_preferred):
+    if written:
+        (volume.data / written).write_text("rows")
+    with seeded.opened(str(volume.data.parent)) as opened:
+        assert opened.conflicts({f"data/{left}": "digest"}) == ["data/db"]
+        opened.prefer({"data/db": ""} if is_preferred else {})
+    volume.merge("second", **{left: ""})
+    assert (volume.data / "db").exists() is not is_preferred
+
+
+def test_a_file_that_is_made_executable_becomes_so_in_the_volume(volume, tmp_path):
+    (tmp_path / "second").mkdir()
+    (tmp_path / "second/db").touch(0o700)
+    volume.merge("second", db="base")
+    assert (volume.data / "db").stat().st_mode & 0o777 == 0o700
