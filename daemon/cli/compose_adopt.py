@@ -99,6 +99,16 @@ class Adoption:
             raise Conflict(f'encamp runs the job "{job.id}" already; leave out -adopt, or stop the job first')
         if META not in job.meta:
             raise Conflict("-adopt needs edition 2; see `encamp help compose`")
+        if needs.place.is_elsewhere:
+            raise Conflict(
+                f'the job would use the volume "{needs.place.volume}", and not the folder that Compose has written to; '
+                "to adopt that folder, purge the job and delete the volume first"
+            )
+        if needs.bypassing_paths:
+            raise Conflict(
+                f"a service mounts {min(needs.bypassing_paths)}, and would not see the copy that the others get; "
+                "write that path as a relative one, or set `x-encamp: {directory: FOLDER}`"
+            )
         self._containers = self._in_start_order(list(_containers(job.id)))
         #: volume -> directory in it -> a Docker volume or an absolute path.
         self._copies: dict[str, dict[str, str]] = {}
@@ -136,6 +146,13 @@ class Adoption:
         self._node = next(iter(self._nodes.local), None)
         require_settings(session, job, needs, self._node)
         self._check_host_paths()
+        self._check_network()
+
+    def _check_network(self) -> None:
+        if self._node is None or not any(group.has_own_network for group in self._job.task_groups):
+            return
+        if problem := self._node.attributes.get("network.bridge.problem"):
+            raise Conflict(f"node {self._node.name} could not start the project: {problem}")
 
     def _in_start_order(self, found: list[_Container]) -> list[_Container]:
         groups = {group.name: group for group in self._job.task_groups}

@@ -25,8 +25,8 @@ def features(session: Session) -> Features:
     return Features()
 
 
-def port_lines(session: Session, job: Job) -> list[str]:
-    """Nothing if the caller may not read its allocations."""
+def port_lines(session: Session, job: Job, index: int) -> list[str]:
+    """Nothing if the caller may not read its allocations. `index`: that of the job's submission."""
     declared = {
         (group.name, port.label): port
         for group in job.task_groups
@@ -34,6 +34,8 @@ def port_lines(session: Session, job: Job) -> list[str]:
         for port in (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
     }
     places: dict[tuple[str, str], list[str]] = {}
+    # an allocation keeps the mappings of its start, when its node may have had other settings
+    has_older: set[tuple[str, str]] = set()
     with suppress(EncampError):
         known = features(session)
         if not (declared and known.has_private_ports):
@@ -45,15 +47,18 @@ def port_lines(session: Session, job: Job) -> list[str]:
                 key = alloc.task_group, port.label
                 if key in declared and not alloc.terminal:
                     places.setdefault(key, []).append(host_port(port.host_ip, port.value))
+                    if alloc.create_index < index:
+                        has_older.add(key)
     lines = []
     for (group, label), found in sorted(places.items()):
         listed = ", ".join(sorted(found)[:_LISTED_MAX])
         if len(found) > _LISTED_MAX:
             listed += f" and {len(found) - _LISTED_MAX} more"
-        reach = (
-            "and at all other addresses"
-            if declared[group, label].all_addresses
-            else "and at no other address"
-        )
+        if declared[group, label].all_addresses:
+            reach = "and at all other addresses"
+        elif (group, label) in has_older:
+            reach = "as before; `encamp cluster status` lists the ports that are public"
+        else:
+            reach = "and at no other address"
         lines.append(f"Port {label} of {group}: at {listed}, {reach}")
     return lines

@@ -21,6 +21,8 @@ class InPlace(NamedTuple):
     volume: str = ""
     #: the node on which a new volume is registered; "": the project's.
     node_id: str = ""
+    #: after a restore or a move, the volume is no longer that folder.
+    is_elsewhere: bool = False
 
 
 def choose_place(project: Project, services: list[Service], edition: Edition, options: Options) -> InPlace:
@@ -70,7 +72,8 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
     mount = next(relative_mounts(services), None)
     if mount is not None and not settings.get("in_place", True):
         mount.service.warn(mount.entry, f'in_place: false has no effect while the volume "{volume}" exists')
-    if mount is not None and (record is None or record.is_superseded):
+    is_elsewhere = record is None or record.is_superseded
+    if mount is not None and is_elsewhere:
         message = f'the relative paths are in the volume "{volume}", so edits in this folder have no effect'
         mount.service.warn(mount.entry, message, "`encamp volume status` shows its directory")
         _refuse_new_files(services, edition, volume)
@@ -81,7 +84,7 @@ def _recorded(project: Project, services: list[Service], edition: Edition, direc
         and not directory
     ):
         mount.service.warn(mount.entry, f"the relative paths stay in {record.path} on the node")
-    return InPlace(record.path if record is not None else directory, volume)
+    return InPlace(record.path if record is not None else directory, volume, is_elsewhere=is_elsewhere)
 
 
 def _refuse_new_files(services: list[Service], edition: Edition, volume: str) -> None:

@@ -48,6 +48,8 @@ class Needs:
     sent_files: int = 0
     builds: list[Build] = field(default_factory=list)
     host_paths: set[str] = field(default_factory=set)
+    #: those of them whose files other mounts have in a volume.
+    bypassing_paths: set[str] = field(default_factory=set)
     #: where mounted links lead out of a folder that is mounted in place.
     link_targets: set[str] = field(default_factory=set)
     #: the volumes that the cluster has.
@@ -156,6 +158,7 @@ class Storage:
             inner = os.path.relpath(source, needs.place.directory)
             self._in_place(entry, mount | {"local": os.path.join(service.project.folder, inner)})
         elif "local" not in mount:
+            self._warn_if_copied(entry, source)
             self._host_path(entry, source, mount)
         elif needs.place.directory or needs.place.volume:
             self._in_place(entry, mount)
@@ -163,6 +166,15 @@ class Storage:
             self._in_volume(entry, mount, volume)
         else:
             self._sent(entry, mount)
+
+    def _warn_if_copied(self, entry: Value, source: str) -> None:
+        path = Path(os.path.normpath(source))
+        is_in_project = path.is_relative_to(os.path.abspath(self.service.project.folder))
+        for copied, home in self.needs.homes.items():
+            if path.is_relative_to(copied) or (is_in_project and copied.is_relative_to(path)):
+                self.needs.bypassing_paths.add(source)
+                message = f'{source} does not show what services write to the volume "{home.volume}"'
+                self.service.warn(entry, message, "mount it by its relative path")
 
     def _is_in_folder(self, source: str, mount: dict[str, Any]) -> bool:
         """Whether an absolute path, such as `${PWD}/data`, must be backed up and restored with the project's folder."""

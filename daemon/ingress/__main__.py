@@ -31,6 +31,7 @@ from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
+from daemon.model.ingress import REJECTED_CERTIFICATE
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog
@@ -86,7 +87,7 @@ class Ingress:
     def report(self, with_statistics: bool) -> Report:
         now_s, config = monotonic(), self._loaded.config
         errors = self._log.errors(now_s) | {
-            each.route.id: "Caddy rejects the certificate; replace it with one from another tool"
+            each.route.id: REJECTED_CERTIFICATE
             for each in config.frontends
             if (pair := config.certificates.get(each.route.host)) and self._filter.is_rejected(pair)
         }

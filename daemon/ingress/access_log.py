@@ -11,6 +11,8 @@ from daemon.model.ingress import Requests
 _LINE_MAX = 1 << 16
 #: what newer versions of Caddy log for a request that its client has given up.
 _CLIENT_CLOSED = 499
+#: a gRPC server sends this by itself when its handler hangs.
+_DEADLINE_EXCEEDED = "4"
 _ERROR_KEPT_S = 300
 #: browsers cancel many requests sooner than this, without any fault of the service.
 _ABANDONED_MIN_US = 1_000_000
@@ -25,6 +27,7 @@ class _Line(msgspec.Struct, gc=False):
     error: str = ""
     #: `ROUTE`, or for a forwarded request `ROUTE|INSTANCE MS/LENGTH ERROR`. `MS` is the time until the instance's
     #: headers, if it has sent any, and `LENGTH` their Content-Length. `/1` follows for a GET of the route's own path.
+    #: With h2c, `|GRPC_STATUS` follows the instance.
     user_id: str = ""
     status: int = 0
     #: in ns.
@@ -72,12 +75,13 @@ class AccessLog:
     def _count(self, line: _Line, now_s: float) -> None:
         target, is_forwarded, rest = line.user_id.partition(" ")
         id_, _, instance = target.partition("|")
+        instance, _, grpc_status = instance.partition("|")
         headers, _, error = rest.partition(" ")
         headers_ms, _, details = headers.partition("/")
         length, _, is_own_path = details.partition("/")
         if instance.startswith((WAITING, DOWN)):
             error = "no upstreams available"
-        elif headers_ms:
+        elif headers_ms and grpc_status != _DEADLINE_EXCEEDED:
             # a WebSocket or a download that ends now has got its headers long ago
             with suppress(ValueError):
                 if line.duration and line.duration - float(headers_ms) * 1e6 < _RECENT_NS:

@@ -127,6 +127,8 @@ def _logged(route: Route, *rules: Json) -> Iterator[Json]:
         label: Json = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [route.id]}
         if rule["handle"][-1]["handler"] == "reverse_proxy":
             target = f"{route.id}|{{http.reverse_proxy.upstream.hostport}}"
+            if route.protocol == "h2c":
+                target += "|{http.response.header.Grpc-Status}"
             headers = "{http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
             error = "{http.error.message}"
             label |= {

@@ -9,6 +9,8 @@ from daemon.model.route import Route
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 #: the name in the certificate for clients that name no route's host in their handshake, as many proxies do.
 DEFAULT_HOST = "ingress.encamp"
+#: in `IngressReport.errors`.
+REJECTED_CERTIFICATE = "Caddy rejects the certificate; replace it with one from another tool"
 
 
 class AcmeSettings(Wire, frozen=True, kw_only=True):

@@ -99,6 +99,23 @@ def test_planned_work_begins_with_the_instance_that_hangs(machines, change):
 
 
 @pytest.mark.long
+def test_a_canary_that_hangs_is_not_promoted(machines):
+    node, *_, desk = machines
+    form_cluster(node)
+    route = PLAIN + "canary_percent = 20"
+    run(node, routed(route=route))
+    stuck = node.home / "stuck.py"
+    stuck.write_text(
+        "import signal, socket, sys\ns = socket.create_server(('', int(sys.argv[1])))\nsignal.pause()"
+    )
+    job = routed(route=route, app=str(stuck), update="canary = 1\nauto_promote = true")
+    with Load(Browser(desk, node, timeout=1)):
+        said = run(node, job.replace('"1s"\ncanary', '"50s"\ncanary'), code=None)
+    assert "responds to no request" in said
+    assert Browser(desk, node).wait()["version"] == "1"
+
+
+@pytest.mark.long
 def test_requests_wait_for_an_instance_only_at_the_beginning_of_an_outage(machines, caddy):
     node, *_, desk = machines
     form_cluster(node, caddy=caddy)

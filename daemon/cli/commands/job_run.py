@@ -205,7 +205,7 @@ def _submit(
         if not (detach or verdict.exit_code) and any(group.has_own_network for group in job.task_groups):
             from daemon.cli.ports import port_lines
 
-            session.console.progress(port_lines(session, job))
+            session.console.progress(port_lines(session, job, answer.index))
         session.console.progress([f"URL: {each}" for each in urls])
     return verdict.exit_code
 

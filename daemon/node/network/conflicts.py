@@ -43,7 +43,9 @@ class PortConflicts:
             listener = hidden_listener(mapping, has_ipv6=has_ipv6)
             if not listener:
                 continue
-            if not is_deployed and self._tolerated.get(place) != job:
+            # a mapping at all addresses has included this one
+            holders = self._tolerated.get(place), self._tolerated.get(f" {mapping.port}")
+            if not is_deployed and job not in holders:
                 raise NetworkProblem(
                     f"port {mapping.port} is in use: {listener}; stop that program, or choose another port"
                 )

@@ -93,6 +93,8 @@ class Networks:
         self.dns_port = 0
         #: why other machines cannot reach the mapped ports, as of the last repair.
         self.blockage = ""
+        #: why the bridge could not be made now, while no allocation has it. Docker may have taken its range.
+        self._overlap = ""
         #: see `dns_blocker`; None: not known yet.
         self._dns_blocker: str | None = None
         self._directory = directory
@@ -165,8 +167,8 @@ class Networks:
 
     def advertise(self, node: Node) -> Node:
         """The node's record, with its network for allocations, or the reason why there is none."""
-        if self.problem:
-            attributes = {**node.attributes, "network.bridge.problem": self.problem}
+        if problem := self.problem or self._overlap:
+            attributes = {**node.attributes, "network.bridge.problem": problem}
             return msgspec.structs.replace(node, attributes=attributes)
         own = NodeNetwork(device=self.bridge.name, ip=self.bridge.gateway, mode="bridge")
         total = msgspec.structs.replace(node.node_resources, networks=(*node.node_resources.networks, own))
@@ -436,16 +438,18 @@ class Networks:
 
     async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair for ever. Other programs flush rules, for example when a firewall is loaded again."""
-        reported = ""
+        reported = "", ""
         while True:
-            if self.blockage != reported:
-                reported = self.blockage
+            if (self.blockage, self._overlap) != reported:
+                reported = self.blockage, self._overlap
                 on_change()
             await asyncio.sleep(_REPAIR_S)
             if self._leases:
+                self._overlap = ""
                 await asyncio.to_thread(self.repair)
-            else:
+            elif not self.problem:
                 self.blockage = ""
+                self._overlap = await asyncio.to_thread(self._conflict)
 
     def close(self) -> None:
         """Let another agent have the bridge. The networks stay. Idempotent."""

@@ -28,6 +28,7 @@ _MANIFEST_BYTES_MAX = 4 << 20
 _COPY_S = 3600.0
 #: in place of a digest, for a folder, a link or a special file.
 _NO_FILE = "-"
+_EMPTY = hashlib.sha256().hexdigest()
 
 
 class Manifest(msgspec.Struct):
@@ -94,6 +95,9 @@ class SeededVolume:
         journals = {path + suffix for suffix in ("-wal", "-journal")} - self.manifest.base.keys()
         if current == base and any(_digest(self._root, journal) != ABSENT for journal in journals):
             current = _NO_FILE
+        # another checkout may have only the placeholder of a data file, from `touch`
+        if digest == _EMPTY and current not in (ABSENT, _EMPTY):
+            return Outcome.CONFLICT
         return merge(base, digest, current)
 
     def merge_seed(self, key: str, source: Folder, name: str) -> list[str]:

@@ -26,6 +26,7 @@ from daemon.server.deployments.rules import (
     Fail,
     Promote,
     Replace,
+    hanging_canary,
     is_due,
     judge,
     may_act,
@@ -244,6 +245,8 @@ class DeploymentController(Controller):
             allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
         job = state.job_version(row.namespace, row.job_id, row.job_version)
         effect = judge(row, job, allocs, self._context.clock.now_ns())
+        if isinstance(effect, Promote):
+            return hanging_canary(row, state.hanging_allocs) or effect
         if effect is None:
             self._failed.discard(row.id)
             self._seen[row.id] = row.modify_index

@@ -205,3 +205,13 @@ def _promotes_itself(row: Deployment, allocs: list[Allocation]) -> bool:
 
 def _healthy(alloc: Allocation) -> bool | None:
     return alloc.deployment_status.healthy if alloc.deployment_status is not None else None
+
+
+def hanging_canary(row: Deployment, hanging: frozenset[str]) -> Fail | None:
+    """A canary that passes its checks, but responds to no request, must not replace the instances that do."""
+    for name, group in row.task_groups.items():
+        if found := hanging.intersection(group.placed_canaries):
+            return Fail(
+                f"group {name!r}: the canary {min(found)[:8]} responds to no request", group.auto_revert
+            )
+    return None

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
@@ -37,6 +38,14 @@ def new_key(seed: bytes) -> tuple[str, str]:
     return private.decode(), key.public_key().public_bytes(
         _PEM, forms.PublicFormat.SubjectPublicKeyInfo
     ).decode()
+
+
+def _is_for_servers(leaf: x509.Certificate) -> bool:
+    try:
+        usages = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    except x509.ExtensionNotFound:
+        return True
+    return ExtendedKeyUsageOID.SERVER_AUTH in usages or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in usages
 
 
 def _suits_tls(leaf: x509.Certificate) -> bool:
@@ -79,6 +88,10 @@ def checked(chain: str, key: str) -> Checked:
         raise InvalidInput(
             "the key must be plain RSA from 1024 bits, Ed25519, or on the named curve P-256, P-384 or P-521"
         )
+    if any(each.serial_number < 0 for each in certificates):
+        raise InvalidInput("a certificate has a negative serial number, which newer versions of Caddy reject")
+    if not _is_for_servers(leaf):
+        raise InvalidInput("the certificate's extended key usage must include serverAuth")
     pair = KeyPair(
         chain=b"".join(each.public_bytes(_PEM) for each in certificates).decode(),
         key=private.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption()).decode(),

@@ -11,7 +11,7 @@ from daemon.model.addresses import is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
-from daemon.model.ingress import CHALLENGE_PATH, HostCertificate, IngressReport
+from daemon.model.ingress import CHALLENGE_PATH, REJECTED_CERTIFICATE, HostCertificate, IngressReport
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
@@ -307,6 +307,9 @@ class Status:
             return "has an expired certificate"
         if is_replaced and served.source != ACME:
             return "lacks its own certificate, so clients reject it"
+        for name, report in self._reports:
+            if report.errors.get(route.id) == REJECTED_CERTIFICATE:
+                return f"has a certificate that the Caddy of {name} cannot use"
         return ""
 
     def _is_wanted(self, claim: Claim, health: Assessment) -> bool:

@@ -65,6 +65,7 @@ def test_only_declared_ports_are_public_on_all_machines_of_a_cluster_with_advert
     second.set_up("join", first.token(), "-advertise", second.ip)
     said = deploy(first, count=2)
     assert (f"at {first.ip}:5432, {second.ip}:5432, and at no other address" in said) == is_private
+    assert "no other address" not in deploy(first, count=2), "they may have started with other settings"
     for machine in (first, second):
         wait_for("the task", lambda machine=machine: responds(desk, machine.ip, 5432))
         assert responds(desk, public(machine), 25)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ from daemon.node.network.networks import Networks
 from daemon.node.network.plan import Bridge, port_name
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from tests.support.own_network import needs_networks, own_network, run
+from tests.support.serverkit import make_node
 
 pytestmark = [pytest.mark.root, needs_networks]
 
@@ -213,6 +215,18 @@ def test_a_range_of_ipv6_that_the_machine_uses_is_refused(tmp_path: Path) -> Non
     made = opened(tmp_path, Bridge(subnet_ipv6="fd00:a1::/80"))
     made.close()
     assert "overlaps fd00:a1::/64 of lo" in made.problem
+
+
+async def test_an_idle_node_says_while_another_network_has_its_range(tmp_path, monkeypatch):
+    monkeypatch.setattr("daemon.node.network.networks._REPAIR_S", 0.05)
+    made, changes = opened(tmp_path), asyncio.Queue()
+    watching = asyncio.create_task(made.watch(lambda: changes.put_nowait(made.advertise(make_node()))))
+    for verb, is_taken in (("add", True), ("delete", False)):
+        run("ip", "route", verb, "172.26.0.0/16", "dev", "lo")
+        node = await asyncio.wait_for(changes.get(), 30)
+        assert ("network.bridge.problem" in node.attributes) is is_taken
+    watching.cancel()
+    made.close()
 
 
 def count_runs(monkeypatch):

@@ -49,3 +49,9 @@ def test_the_service_of_a_profile_stops_only_if_profiles_are_named(tmp_path):
     result = read(tmp_path, text % "x" + "\n--- .env\nCOMPOSE_PROFILES=", lambda *_: Deployed(job, 5))
     assert [group.name for group in result.job.task_groups] == ["a"]
     assert 'stops the service "b"' in render(result.warnings)
+
+
+def test_an_absolute_path_to_a_folder_that_becomes_a_volume_is_named(tmp_path):
+    text = "services: {a: {image: 'a:1', volumes: ['./data:/data', '%s:/same']}}"
+    for path, is_named in ((tmp_path / "data/x", True), (tmp_path, True), ("/", False)):
+        assert ("does not show what" in render(read(tmp_path, text % path).warnings)) is is_named

@@ -162,3 +162,9 @@ def test_only_a_good_status_from_an_instance_is_a_success(status, user_id, succe
     log.feed(line(status=status, user_id=user_id), 0)
     assert ("a" in log.take_succeeded()) == succeeded
     assert not log.take_succeeded()
+
+
+def test_a_grpc_call_that_exceeds_its_deadline_is_no_response():
+    log = AccessLog()
+    log.feed(line("a.com|late|4") + line("a.com|good|") + line("a.com|denying|7"), 0)
+    assert log.take_instances() == ({"good", "denying"}, {"late"})

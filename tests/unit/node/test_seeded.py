@@ -82,3 +82,8 @@ def test_a_file_that_is_made_executable_becomes_so_in_the_volume(volume, tmp_pat
     (tmp_path / "second/db").touch(0o700)
     volume.merge("second", db="base")
     assert (volume.data / "db").stat().st_mode & 0o777 == 0o700
+
+
+def test_an_empty_placeholder_replaces_no_data(volume):
+    assert volume.merge("second", db="") == ["data/db"]
+    assert (volume.data / "db").read_text() == "base"

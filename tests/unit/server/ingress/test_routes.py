@@ -15,7 +15,7 @@ from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.ingress import AcmeSettings, ErrorRate, IngressReport
+from daemon.model.ingress import REJECTED_CERTIFICATE, AcmeSettings, ErrorRate, IngressReport
 from daemon.model.job import UpdateStrategy
 from daemon.model.resources import Network, Port
 from daemon.model.route import Route
@@ -505,3 +505,11 @@ async def test_a_copy_of_an_unknown_variable_is_deleted_with_its_namespace(kit):
     await kit.news()
     await kit.do(api.NAMESPACE_DELETE, name="rival")
     assert copy.id not in kit.server.context.state.routes.certificates
+
+
+async def test_a_certificate_that_one_caddy_rejects_is_an_alert(kit):
+    await kit.run_and_settle(job(tls="cluster"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    await kit.watch(report=IngressReport(errors={HOST: REJECTED_CERTIFICATE}))
+    assert "cannot use" in str((await kit.do(api.ALERT_LIST)).alerts)
