@@ -226,6 +226,8 @@ class HostVolume(Resource):
     inherits: bool = False
     #: the project's `directory` will be registered on its node.
     needs_known_node: bool = False
+    #: the name of that project.
+    project: str = ""
 
     def merged(self, other: HostVolume) -> HostVolume:
         """Of two declarations, a volume file wins. One that only adds a backup block leaves the rest to the project."""
@@ -238,7 +240,7 @@ class HostVolume(Resource):
             and own.plugin_id == MKDIR
             and not (own.node_id or own.node_pool or own.constraints or node_changes(theirs, own))
         ):
-            return dataclasses.replace(second, spec=replace(theirs, backup=own.backup))
+            return dataclasses.replace(second, spec=replace(theirs, backup=own.backup), project=first.project)
         return first
 
     def _all(self, session: Session) -> list[DynamicVolume]:
@@ -273,13 +275,25 @@ class HostVolume(Resource):
         found = self._own(session)
         if found is None or (self.upload and found.is_unfilled):
             return Difference(CREATE)
-        return _changed(
-            found,
-            self.spec,
-            ("backup",) * bool(self.spec.backup)
-            if self.beside
-            else (*node_changes(found, self.spec), "backup"),
-        )
+        if not self.beside:
+            return _changed(found, self.spec, (*node_changes(found, self.spec), "backup"))
+        if self.spec.backup is None:
+            return Difference()
+        difference = _changed(found, self.spec, ("backup",))
+        if difference.action and found.backup is not None and self._is_of_others(found):
+            session.console.warn(
+                f'the volume "{found.name}" keeps its backup block, because the project "{self.project}" has not '
+                "created it; change it in the project that has, or with a volume file"
+            )
+            return Difference()
+        return difference
+
+    def _is_of_others(self, found: DynamicVolume) -> bool:
+        if not self.project:
+            return False
+        if creators := {place.partition(" ")[0] for place in found.mounted_at}:
+            return self.project not in creators
+        return not found.name.startswith((f"{self.project}-", f"{self.project}."))
 
     def write(self, session: Session) -> int:
         """Wait until it is ready."""
@@ -524,6 +538,7 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
             job_id=job.id if job.colocate or has_copies else "",
             upload=str(home.path) if home is not None and home.filling is Filling.UPLOAD else "",
             inherits=has_copies,
+            project=job.id,
             needs_known_node=needs.place.volume in names,
         )
     for path, items in needs.variables.items():

@@ -40,7 +40,7 @@ from daemon.server.routing.to_node import NodeRouter
 from daemon.server.volumes.found import accepted_with, record_for
 from daemon.server.volumes.moves import backed_up_together, require_idle
 from daemon.server.volumes.placement import find_volume, is_current, out_of_reach, too_old
-from daemon.server.volumes.repositories import Repositories, choose_snapshot, stored_repository
+from daemon.server.volumes.repositories import Repositories, choose_snapshot, same_backup, stored_repository
 from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, VolumesPut
 
 
@@ -96,10 +96,10 @@ class VolumeDataEndpoints:
         volume, controller = self._volume(request), self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
+        rows = {each.name: self._named(each.namespace, each.name, call) for each in volumes}
+        backup = same_backup(rows, request.snapshot)
         repositories = {
-            each.name: choose_snapshot(
-                self._named(each.namespace, each.name, call), each, request.snapshot
-            ).key
+            each.name: choose_snapshot(rows[each.name], each, backup.get(each.name, request.snapshot)).key
             for each in volumes
         }
         plan = controller.planner().restore(volumes, self._node(request.node_id), repositories, request)

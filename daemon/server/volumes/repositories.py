@@ -57,6 +57,13 @@ def find_target(state: State, name: str) -> BackupTarget:
     return target
 
 
+def same_backup(rows: dict[str, list[BackupRepository]], snapshot: str) -> dict[str, str]:
+    """By volume: the snapshots that were taken together with this one, also those of deleted volumes."""
+    listed = [(name, each) for name, own in rows.items() for row in own for each in row.details]
+    backups = {each.backup_id for _, each in listed if each.id == snapshot[:8]} - {""}
+    return {name: each.id for name, each in listed if each.backup_id in backups and each.id != snapshot[:8]}
+
+
 def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapshot: str) -> BackupRepository:
     """The repository to restore from, among those of the volume's name. Raises: NotFound, InvalidInput."""
     if snapshot and not re.fullmatch("[0-9a-f]{8,64}", snapshot):

@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -303,3 +304,33 @@ def test_links_and_a_replaced_folder_do_not_stop_a_project_in_place(agent, priva
         project.shell("echo later >/own/app.conf")
         agent.run("volume", "restore", "-job", "shop", limit_s=300)
         assert project.shell("cat /near /own/app.conf") == "shared0"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("restic"), reason="needs restic")
+def test_backups_outlast_another_project_and_the_deletion_of_the_volumes(agent, private_engine, tmp_path):
+    (tmp_path / "backups").mkdir()
+    agent.run("backup-target", "apply", agent.job(f'name = "nas"\nrepository = "{tmp_path}/backups"'))
+    project = Project(agent, private_engine, tmp_path / "shop", ["named:/named", "/anonymous"])
+    project.settings = {"backup": {"target": "nas", "keep": {"last": 30}}}
+    project.run()
+    project.check_and_write("saved")
+    agent.run("volume", "backup", "-job", "shop", limit_s=300)
+    reader = {
+        "name": "reader",
+        "x-encamp": {"backup": {"target": "nas", "keep": {"last": 1}}},
+        "services": {"app": IDLE | {"volumes": ["theirs:/named:ro"]}},
+        "volumes": {"theirs": {"name": "shop-named"}},
+    }
+    said = agent.run("job", "run", agent.job(json.dumps(reader), "compose.yaml"), limit_s=120)
+    assert "keeps its backup block" in said.stderr
+    assert agent.json("volume", "status", "-json", "shop-named")["Backup"]["Keep"] == {"last": 30}
+
+    snapshot = re.search(r"(?m)^[0-9a-f]{8}\b", agent.run("volume", "backups", "shop-named").stdout)[0]
+    for job in ("reader", "shop"):
+        agent.run("job", "stop", "-purge", job, limit_s=60)
+    for volume in ("shop-named", "shop.app.anonymous"):
+        agent.run("volume", "delete", volume, limit_s=60)
+    project.run()
+    agent.run("volume", "restore", "-job", "shop", "-snapshot", snapshot, limit_s=300)
+    project.check_and_write("restored")
