@@ -27,6 +27,8 @@ class Host:
     dns_blocker: str = ""
     #: a route that overlaps the bridge's subnet, with its interface; or "".
     overlapping_route: str = ""
+    #: Podman or CNI networks are in use, which, unlike Docker, do not open the firewall for their ports.
+    needs_forwarding: bool = False
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
 
@@ -114,6 +116,12 @@ def _firewall(
             text=f"{firewall.name} blocks connections of bridged tasks, such as those to their own machine",
             advice="Run:",
             commands=tuple(firewall.open_interface(bridge.interface)),
+        )
+    if client.enabled and host.needs_forwarding and isinstance(firewall, Ufw) and not firewall.forwards:
+        yield HostNote(
+            text="ufw keeps other machines from the ports that Podman or CNI plugins publish",
+            advice="If you trust that network, run:" if subnet else "With the ADDRESS of each of them, run:",
+            commands=(f"ufw route allow in on {own.device} from {subnet or 'ADDRESS'}",),
         )
     uplink = next((each.device for each in host.interfaces if each.is_default), own.device)
     closed = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -29,6 +30,7 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         firewall=_firewall([bridge.name, *(each.device for each in interfaces)]),
         dns_blocker=dns_blocker(bridge) if config.client.serve_dns else "",
         overlapping_route=conflict(bridge, text_of(Path("/proc/self/net/route"))),
+        needs_forwarding=bool(shutil.which("podman")) or any(Path(config.client.cni_config_dir).glob("*")),
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )

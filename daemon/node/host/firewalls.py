@@ -59,6 +59,8 @@ class Ufw:
     """An active ufw that denies by default."""
 
     rules: Sequence[Rule]
+    #: whether it lets other machines reach forwarded ports, by its policy or by any rule.
+    forwards: bool = False
     name = "ufw"
 
     @classmethod
@@ -75,7 +77,8 @@ class Ufw:
             options = dict(re.findall(r"(?:^| )(-i|-s|-p|--dport)s? (\S+)", line))
             if options.get("-p", "tcp") == "tcp":
                 rules.append(Rule(options.get("-i", ""), options.get("-s", ""), options.get("--dport", "")))
-        return cls(rules)
+        has_route_rule = re.search(r"(?m)^-A ufw-user-forward .*-j ACCEPT$", listed) is not None
+        return cls(rules, forwards=has_route_rule or "-P FORWARD DROP" not in listed)
 
     def open_sources(self, interface: str, sources: str) -> list[str]:
         return [f"ufw allow in on {interface} from {sources}"]

@@ -71,6 +71,10 @@ class Reconciler:
         return stopped if self.facts is None else keep_until_replaced(self.facts, stopped, allocs)
 
 
+def _keeps_its_place(alloc: Allocation) -> bool:
+    return alloc.client_status is ClientStatus.FAILED and not (alloc.server_terminal or alloc.next_allocation)
+
+
 def stop_all(
     job: Job | None, name: str, allocs: Iterable[Allocation], nodes: Mapping[str, NodeView]
 ) -> GroupDecision:
@@ -82,6 +86,9 @@ def stop_all(
         why = NOT_NEEDED if job.group(name) else GROUP_GONE
     for alloc in allocs:
         if alloc.client_terminal:
+            # otherwise the next start would wait for its reschedule delay, or find no attempts left
+            if job is not None and job.stop and job.type is JobType.SERVICE and _keeps_its_place(alloc):
+                decision.stops.append(Stop(alloc, why))
             continue
         if node_lost(nodes.get(alloc.node_id)):
             decision.stops.append(Stop(alloc, NODE_LOST, ClientStatus.LOST))

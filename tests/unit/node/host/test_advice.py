@@ -102,3 +102,10 @@ def test_a_route_that_overlaps_the_bridge_is_named():
     (note,) = notes(Host([WAN, LAN], LAN, overlapping_route="172.16.0.0/12 of vpn"), CONFIG)
     assert "172.16.0.0/12 of vpn" in note.text
     assert "bridge_network_subnet" in note.advice
+
+
+@pytest.mark.parametrize("rule", ["", "-A ufw-user-forward -s 10.0.0.0/24 -i lan -j ACCEPT\n"])
+def test_podman_needs_a_route_rule_under_ufw(rule):
+    host = Host([WAN, LAN], LAN, Ufw.read(f"{UFW}-P FORWARD DROP\n{rule}"), needs_forwarding=True)
+    printed = {command for note in notes(host, CONFIG) for command in note.commands}
+    assert ("ufw route allow in on lan from 10.0.0.0/24" in printed) is (not rule)

@@ -487,3 +487,13 @@ def test_a_stable_version_is_not_deployed_again_after_all_its_traces_were_collec
     w = MiniWorld([make_node("1")])
     w.run(job_of(count=2, stable=is_stable))
     assert len(w.allocs) == 2 and (w.deployment is None) == is_stable
+
+
+def test_a_job_that_is_stopped_and_started_does_not_wait_for_an_earlier_failure() -> None:
+    w = settled(job := job_of(1))
+    w.change(w.live()[0].id, client_status=ClientStatus.FAILED, modify_time_ns=w.now)
+    assert not w.run(job).plan.placements
+    for step, stop in ((1, True), (2, False)):
+        index = job.job_modify_index + step
+        w.run(msgspec.structs.replace(job, stop=stop, version=job.version + step, job_modify_index=index))
+    assert len(w.live()) == 1
