@@ -194,7 +194,11 @@ class Assessor:
     def _by_tasks(self, alloc: Allocation, passing_since_ns: int | None) -> Availability:
         names = {task.name for task in self._spec(alloc).tasks if task.lifecycle is None}
         tasks = [task for name, task in alloc.task_states.items() if name in names and not task.successful]
-        if is_outstanding(self._grants.get(alloc.id), alloc, self._now_ns):
+        # a grant may never be used, as after a backup that has failed before its pause
+        still_serves = (
+            self._purpose is Purpose.HEALTH and passing_since_ns is not None and self._runs(alloc, tasks)
+        )
+        if is_outstanding(self._grants.get(alloc.id), alloc, self._now_ns) and not still_serves:
             return Availability.STOPPING
         if any(task.is_stopping for task in tasks):
             return Availability.STOPPING

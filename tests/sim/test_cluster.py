@@ -20,6 +20,6 @@ def test_overlapping_operations_keep_the_guarantees():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [26026, 26106, 26189, 26272, 27244, 28390, 28610])
+@pytest.mark.parametrize("seed", [26026, 26106, 26189, 26272, 27244, 28390, 28610, 28867, 28888])
 def test_rare_overlaps_that_have_shown_faults(seed):
     check(seed, "mixed")

@@ -58,6 +58,12 @@ class Records:
             )
         return alloc.desired_status != "run"
 
+    def is_stopping_by_grant(self, task):
+        """Whether the servers have allowed a restart or a pause, and the node has begun it."""
+        alloc = self._alloc(task)
+        is_granted = alloc is not None and alloc.id in self._state.grants((alloc.namespace, alloc.job_id))
+        return is_granted and self.is_withdrawn(task)
+
     def is_wanted(self, task):
         alloc = self._alloc(task)
         return alloc is not None and alloc.desired_status == "run" and not alloc.next_allocation

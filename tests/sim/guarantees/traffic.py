@@ -26,6 +26,8 @@ class TrafficChecker:
         self._refused_since_s = {}
         #: (ingress node, volume) -> the newest instance with that volume that the node has sent requests to.
         self._newest = {}
+        #: instances whose agent has fallen silent between their withdrawal and their signal.
+        self._interrupted = set()
         observer.on_sample.append(self._sample)
         observer.world.on_stop_signal.append(self._check_withdrawn)
 
@@ -126,12 +128,21 @@ class TrafficChecker:
     def _was_off(self, proxy):
         return "power-loss" in self._observer.timeline.since(self._observer.last_calm_s, proxy.name)
 
+    def _is_half_stopped(self, task):
+        """Until its agent returns, nobody else can know that it has not got its signal."""
+        observer = self._observer
+        if "silent-agent" not in observer.timeline.since(observer.now_s, task.machine.name):
+            self._interrupted.discard(task)
+        elif observer.records.is_stopping_by_grant(task):
+            self._interrupted.add(task)
+        return task in self._interrupted
+
     def _known_instances(self, job_id):
         """The serving instances that every ingress node has had the chance to learn of, and that are not leaving."""
         observer = self._observer
         known = []
         for task in observer.serving(job_id):
             is_established = task.responds_from_s < observer.last_calm_s - NOTICE_S
-            if is_established and not observer.records.is_dismissed(task):
+            if is_established and not observer.records.is_dismissed(task) and not self._is_half_stopped(task):
                 known.append(task)
         return known
