@@ -224,7 +224,7 @@ class Agent:
             self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
         )
         # a plugin that hangs must not keep the node from looking after its allocations
-        with self._plugins.hurry(any(config.alloc_path.glob("*"))):
+        with self._plugins.hurry(any(config.alloc_path.glob("[!.]*"))):
             plugins = PluginManager(hosts=self._plugins, may_replace=self.config.client.plugins_may_replace)
             await asyncio.to_thread(plugins.load_all)
             driverconfig.prepare(plugins)
@@ -245,6 +245,7 @@ class Agent:
         endpoints = (
             self._node.endpoints,
             self._node.volume_endpoints,
+            self._node.archive_endpoints,
             self._node.usage,
             NodeMonitor(self._monitor),
             self._diagnosis,

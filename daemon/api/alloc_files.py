@@ -69,6 +69,8 @@ class LogsRequest(Query, frozen=True, kw_only=True):
     since_ns: int = 0
     #: resume in this rotated file: with `offset`, the place that a frame has named. Older nodes ignore it.
     file: str = ""
+    #: send "file deleted" if rotation has removed output since `since_ns`. Older nodes ignore it.
+    reports_gap: bool = False
 
 
 class ExecRequest(Query, frozen=True, kw_only=True):

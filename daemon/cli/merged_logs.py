@@ -10,6 +10,7 @@ from itertools import groupby, pairwise
 from typing import Any
 
 from daemon.api.alloc_files import FS_LOGS, FileFrame
+from daemon.api.log_archive import ARCHIVE_READ
 from daemon.cli.logpump import BURST, QUIET_S
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
@@ -68,6 +69,7 @@ class Output:
     def resume(self) -> None:
         """Open the stream. It continues where it was paused; on a node of a released version, at the log's end."""
         request = self.request
+        request["reports_gap"] = self._place is None and bool(request.get("since_ns"))
         if self._place is not None:
             # the times are approximate, so it begins earlier and skips what it knows
             since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS
@@ -75,7 +77,8 @@ class Output:
         elif self._is_framed is False:
             request |= {"lines": None, "origin": "end", "offset": 0}
         self._is_framed, self._heard_s, self.log.is_idle = None, time.monotonic(), False
-        self.stream = NodeStream(self._session, FS_LOGS, framed=True, timed=True, **request)
+        operation = ARCHIVE_READ if "node_id" in request else FS_LOGS
+        self.stream = NodeStream(self._session, operation, framed=True, timed=True, **request)
 
     def pause(self) -> None:
         """Close the stream, and let the other logs go on without this one."""
@@ -127,13 +130,19 @@ class Output:
             self._take(FileFrame(data=data))
 
     def _take(self, frame: FileFrame) -> None:
+        if frame.file_event and frame.times:
+            self._session.console.warn(
+                f"gap: {self.request['id'][:8]}/{self.request['task']} has no {self.request['type']} from before "
+                f"{timestamp(frame.times[0][1])}, because its older files were rotated out"
+            )
+            return
         self.log.is_idle = not frame.data
         known = self._known_bytes(frame)
         for (start, time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
             begin, self._time_ns = max(start, known), time_ns or self._time_ns
             if begin < end and not 0 < self._time_ns < self.request.get("since_ns", 0):
                 if self._timestamps:
-                    stamp = paint(_stamp(self._time_ns), "yellow", self._is_marked)
+                    stamp = paint(timestamp(self._time_ns), "yellow", self._is_marked)
                     self._lines.prefix = f"{stamp} ".encode() + self._label
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
 
@@ -157,7 +166,7 @@ class Output:
             self.pause()
 
 
-def _stamp(time_ns: int) -> str:
+def timestamp(time_ns: int) -> str:
     if not time_ns:
         return "-"
     when = datetime.fromtimestamp(time_ns // 1_000_000 / 1000).astimezone()

@@ -255,6 +255,7 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         value = getattr(client, key)
         need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
     need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
+    need(client.log_archive_mb >= 0, "client.log_archive_mb", "log_archive_mb must not be negative")
     need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
     need(
         client.gc_parallel_destroys >= 1,

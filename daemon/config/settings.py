@@ -203,6 +203,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     gc_disk_usage_threshold: float = 80.0
     gc_inode_usage_threshold: float = 70.0
     gc_max_allocs: int = 50
+    log_archive_mb: int = 1024
     gc_parallel_destroys: int = 2
     min_dynamic_port: int = 20000
     max_dynamic_port: int = 32000

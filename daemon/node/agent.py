@@ -48,6 +48,8 @@ from daemon.node.env.taskenv import host_environment
 from daemon.node.fingerprint import Fingerprints, make_node
 from daemon.node.heartbeat import DuplicateAgent, Heartbeat
 from daemon.node.identity import Identity
+from daemon.node.logs.endpoints import ArchiveEndpoints
+from daemon.node.logs.retention import LogRetention
 from daemon.node.machine import Machine
 from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
@@ -137,6 +139,8 @@ class NodeAgent:
         self.ingress: NodeIngress | None = None
         #: set after a server has accepted the registration and a heartbeat.
         self.ready = asyncio.Event()
+        self._logs = LogRetention(self._machine.log_archive, self.runners)
+        self.archive_endpoints = ArchiveEndpoints(self._logs)
         #: handlers of the methods that a node serves, by name.
         self.endpoints = NodeEndpoints(
             self.runners,
@@ -147,6 +151,7 @@ class NodeAgent:
             meta=self._meta,
             collect_all=self.collect_all,
             traffic=self.traffic,
+            archived=self.archive_endpoints,
             exec_disabled=config.client.disable_remote_exec,
         )
         self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
@@ -242,6 +247,7 @@ class NodeAgent:
             ("index of templates", partial(self._watcher.save, self._store)),
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
+            ("log retention", partial(self._logs.run, self.identity, self._server)),
             ("disk space", self._space.run),
             ("disks of volumes", self.volume_disks.run),
             ("addresses", self._addresses.run),
@@ -283,6 +289,7 @@ class NodeAgent:
             reporter=self._reporter,
             limits=config.client,
             disk=self._machine.disk,
+            logs=self._logs,
             is_wanted=self._migration.is_wanted,
         )
         self._allocations = Allocations(self.runners, self._reporter, self._collector)

@@ -17,6 +17,7 @@ from daemon.config.settings import ClientSettings
 from daemon.model.errors import EncampError
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import Ended, collectable, reason
+from daemon.node.logs.retention import LogRetention
 from daemon.node.report import Reporter
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.records import AllocPhase
@@ -39,6 +40,7 @@ class Collector:
         reporter: Reporter,
         limits: ClientSettings,
         disk: AllocDisk,
+        logs: LogRetention,
         is_wanted: Callable[[AllocRunner], bool],
     ) -> None:
         """`is_wanted`: another node may still fetch the data of this allocation."""
@@ -48,6 +50,7 @@ class Collector:
         self._reporter = reporter
         self._limits = limits
         self._disk = disk
+        self._logs = logs
         self._woken = asyncio.Event()
         self._lock = asyncio.Lock()
         #: allocations that the servers have forgotten. They are removed as soon as they have ended.
@@ -73,6 +76,7 @@ class Collector:
             except TimeoutError:
                 pass  # the interval is over
             self._woken.clear()
+            await self._logs.archive_ended()
             await self._collect_vanished()
             await self.collect_needed()
             if self._uncollected > max(_UNCOLLECTED_MAX, len(self._runners)):
@@ -109,7 +113,7 @@ class Collector:
         """Remove the oldest ended allocations, until the limits are met or no other may be removed."""
         async with self._lock:
             going, kept = collectable(self._ended(), self._limits)
-            # however many allocations run, the logs of the latest ended ones stay readable
+            # however many allocations run, the files of the latest ended ones stay readable
             limit = self._limits.gc_max_allocs
             excess = min(len(self._runners) - limit, len(going) - limit // 2)
             # together: with a write of the local state for each, removals fall behind a steady flow of short jobs
@@ -118,12 +122,21 @@ class Collector:
                 log.info("removing terminated allocations beyond gc_max_allocs: %s", ", ".join(ids))
                 await self._remove(ids)
             for one in (*going[len(surplus) :], *kept):
-                use = await asyncio.to_thread(self._disk.use)
-                why = reason(use, self._limits)
+                why = await self._shortage_without_logs()
                 if not why:
                     return
                 log.info("removing terminated allocation %s: %s", one.alloc_id, why)
                 await self._remove([one.alloc_id])
+            if self._logs.archive.all():
+                await self._shortage_without_logs()
+
+    async def _shortage_without_logs(self) -> str:
+        """Delete archived logs while the disk is too full. Returns why it still is, or ""."""
+        while True:
+            why = reason(await asyncio.to_thread(self._disk.use), self._limits)
+            if not why or not await self._logs.free_space():
+                return why
+            log.info("removed archived logs: %s", why)
 
     async def collect_all(self) -> int:
         """Remove all ended allocations, including failed ones. Returns how many."""
@@ -141,8 +154,12 @@ class Collector:
             await self._remove([alloc_id for alloc_id in ids if alloc_id in self._runners])
         for alloc_id in ids:
             self._vanished.pop(alloc_id, None)
+        if ids:
+            self._logs.changed.notify()
 
     async def _remove(self, ids: list[str]) -> int:
+        if ids:
+            await self._logs.archive_ended()
         removed: list[str] = []
         gate = asyncio.Semaphore(max(1, self._limits.gc_parallel_destroys))
 

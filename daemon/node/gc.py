@@ -1,6 +1,6 @@
 """Decides which ended allocations are removed from the node's disk. Pure.
 
-Theory: an ended allocation keeps its directory, so that people can read its logs, until the node needs the space: the
+Theory: an ended allocation keeps its directory, so that people can read its files, until the node needs the space: the
 disk or its inodes are too full, or there are more allocations than the limit. The oldest are removed first. The last
 failed ones of each group stay longest, because people will ask about them. At most half of the limit is used for them,
 so that there is room for others, and they stay only while the disk has space. A collection by command removes them too.

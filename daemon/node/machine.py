@@ -18,6 +18,7 @@ from daemon.node.disk.probe import DiskProbe
 from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.starts import StartMarks
 from daemon.node.identity import DirectoryLock, Identity, boot_id, load_identity, rebooted
+from daemon.node.logs.archive import LogArchive
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
@@ -45,6 +46,7 @@ class Machine:
             config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS),
             config.state_path,
         )
+        self.log_archive = LogArchive(config.alloc_path, config.client.log_archive_mb << 20)
         self.volume_probe = DiskProbe(config.state_path / "mounts.json")
         self.volumes = VolumePlugins(config, self.volume_probe)
         self.networks = AllNetworks(config)

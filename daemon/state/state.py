@@ -23,6 +23,7 @@ from daemon.model.errors import InvalidInput, check
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
+from daemon.model.log_archive import JobLogs
 from daemon.model.node import Node
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
@@ -31,6 +32,7 @@ from daemon.model.service import SUSPECTS_SINCE
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import commands as c
+from daemon.state import job_logs
 from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
 from daemon.state.allocs.newest import Found, Wanted, newest
@@ -288,6 +290,14 @@ class State:
     def children(self, namespace: str, parent_id: str) -> Children | None:
         """The children of a periodic or parameterized job; None when it has none. Do not keep it."""
         return self._tables.job_index.children((namespace, parent_id))
+
+    def logs_of(self, namespace: str, job_id: str) -> JobLogs | None:
+        """The archived logs of a job or, for a launch, of its parent."""
+        return job_logs.logs_of(self._tables, namespace, job_id)
+
+    def own_logs(self, namespace: str, job_id: str) -> JobLogs | None:
+        """The archived logs that nodes file under this job."""
+        return job_logs.own_logs(self._tables, namespace, job_id)
 
     def launches(self, namespace: str, job_id: str) -> Launches | None:
         """When a job was and will be launched, and how its launches ended."""

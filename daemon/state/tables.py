@@ -35,6 +35,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
+from daemon.model.log_archive import JobLogs
 from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node
 from daemon.model.quota import QuotaUsed, StoredQuota
@@ -241,6 +242,7 @@ class Tables:
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
         self.failures = table("failures", JobFailures, _job_key, "failures")
+        self.job_logs = table("job_logs", JobLogs, _job_key, "failures")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
         self.disruptions = table("disruptions", JobDisruptions, _job_key, "disruptions")
         self.rebalance = table("rebalance", Rebalance, lambda row: "", "rebalance", _FEW)

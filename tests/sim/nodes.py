@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import uuid
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from daemon.node.clock import NodeClock
 from daemon.node.config import NodeConfig
 from daemon.node.connect.routing import endpoints
 from daemon.node.identity import Identity
+from daemon.node.logs.archive import LogArchive
 from daemon.node.restart import starting
 from daemon.node.services.probes import Result
 from daemon.node.templates.watcher import Key, Reader
@@ -169,6 +171,7 @@ class SimNodeMachine:
         self.rebooted = False
         self.clock = None
         self.prober = SimProber(node.machine)
+        self.log_archive = LogArchive(Path(os.devnull), budget_bytes=0)
         self.volume_probe = SimDiskProbe(node.machine)
         self.networks = NoNetworks()
 

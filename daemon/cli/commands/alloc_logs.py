@@ -18,7 +18,7 @@ from daemon.cli.logpump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import InvalidInput, NotFound
 
 TAIL_LINES = 10
 tail_option = option(
@@ -89,9 +89,13 @@ def logs(
     if job and alloc:
         # With -job the first argument is the task.
         task_argument, alloc = alloc, None
-    chosen, spec = alloc_choice.choose(
-        session, job or alloc, job=bool(job), group=group, task=task or task_argument or ""
-    )
+    try:
+        chosen, spec = alloc_choice.choose(
+            session, job or alloc, job=bool(job), group=group, task=task or task_argument or ""
+        )
+    except NotFound as error:
+        hint = "`encamp job logs -all JOB` also has the logs of allocations that were garbage collected"
+        raise NotFound(f"{error.message}. {hint}") from None
     name = alloc_choice.choose_task(chosen, spec, task or task_argument or "")
     at = {"id": chosen.id, "namespace": chosen.namespace, "task": name}
     if tail and lines is None and count_bytes is None:

@@ -12,8 +12,9 @@ from typing import Any
 import click
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.jobs import JOB_GET
-from daemon.cli import alloc_choice, complete, resolve
+from daemon.api.jobs import JOB_GET, JobResponse
+from daemon.cli import alloc_choice, archived_logs, complete
+from daemon.cli.archived_logs import Source
 from daemon.cli.commands.alloc_logs import since_option, timestamps_option
 from daemon.cli.framework import command, option
 from daemon.cli.merged_logs import Output, merge
@@ -22,7 +23,6 @@ from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
-from daemon.model.job import Job
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
@@ -49,12 +49,13 @@ _COLORS = ("cyan", "green", "magenta", "blue")
 def logs(session: Session, /, job: str, **wishes: Any) -> None:
     """Show the output of all tasks of a job in chronological order; each line begins with its allocation and task.
 
-    Without -f, it shows the existing output and exits. Terminated allocations are shown only with -all, or when none is
-    running. If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
+    Without -f, it shows the existing output and exits. Terminated allocations and launches of the last seven days are
+    shown with -since or -all, or when none is running; a job that was garbage collected needs its full id.
+
+    If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
     the node of such a task, and resumes where its output was interrupted.
     """
-    stub = resolve.job(session, job)
-    _Logs(session, stub.id, stub.namespace, **wishes).run()
+    _Logs(session, *archived_logs.resolve_job(session, job), **wishes).run()
 
 
 class _Logs:
@@ -95,6 +96,11 @@ class _Logs:
         #: outputs that could not be read.
         self._missing = 0
         self._has_waited = False
+        #: the job has had allocations, but none with output in the chosen time.
+        self._has_ended_earlier = False
+        self._has_had_launches = False
+        #: the allocations that only -since or the archive has added. Their loss is a gap, and no failure.
+        self._optional: set[str] = set()
         #: followed outputs without a stream, in the order in which they get one.
         self._paused: list[Output] = []
         #: the nodes of the allocations that have not ended, and those that were reported as unreachable.
@@ -103,7 +109,14 @@ class _Logs:
 
     def run(self) -> None:
         """Print all output that matches the options."""
-        started = self._targets(first=True) or self._of_newest_launch()
+        started = self._first_targets()
+        if not started and self._has_ended_earlier:
+            return
+        if not started and self._has_had_launches:
+            raise NotFound(
+                f'no launch of "{self._job_id}" has logs any more; `encamp job failures {shlex.quote(self._job_id)}` '
+                "has their last errors"
+            )
         if not started:
             raise NotFound(
                 f'job "{self._job_id}" has no output yet; `encamp job why {shlex.quote(self._job_id)}` says why'
@@ -119,7 +132,45 @@ class _Logs:
                 f"the logs are incomplete: {self._missing} of {len(self._seen)} could not be read"
             )
 
-    def _follow_all(self, started: list[tuple[Allocation, str, str]]) -> None:
+    def _first_targets(self) -> list[Source]:
+        """The outputs that exist now, oldest allocation first."""
+        job_id = self._job_id
+        since_ns = self._wishes["since_ns"]
+        wants_history = self._everything or bool(since_ns)
+        found = self._targets(first=True) or self._of_launches(only_newest=not wants_history)
+        if found and not wants_history:
+            return found
+        older = archived_logs.sources(self._session, job_id, self._namespace, since_ns)
+        self._has_ended_earlier = bool(since_ns) and self._job() is None
+        if since_ns:
+            # a node of version 0.4 has no archive
+            older += self._outputs([each for each in self._allocs() if each.modify_time_ns >= since_ns])
+        known = {source.key: source for source in (*filter(self._is_wanted, older), *found)}
+        self._optional = {source.alloc_id for source in older} - {source.alloc_id for source in found}
+        ordered = sorted(known.values(), key=lambda source: source.create_index)
+        if wants_history:
+            return ordered
+        return [source for source in ordered if source.job_id == ordered[-1].job_id]
+
+    def _is_wanted(self, source: Source) -> bool:
+        if self._group not in ("", source.group) or self._task not in ("", source.task):
+            return False
+        return source.kind in self._kinds and source.key not in self._seen
+
+    def _job(self) -> JobResponse | None:
+        """None after its garbage collection."""
+        try:
+            return self._session.call(JOB_GET, id=self._job_id, namespace=self._namespace)
+        except NotFound:
+            return None
+
+    def _allocs(self) -> list[Allocation]:
+        with suppress(NotFound):
+            pages = self._session.pages(ALLOC_LIST, job=self._job_id, namespace=self._namespace)
+            return [each for page in pages for each in page.allocations]
+        return []
+
+    def _follow_all(self, started: list[Source]) -> None:
         """Print until the job has ended."""
         if len(started) > STREAMS_MAX:
             self._session.console.warn(
@@ -153,53 +204,52 @@ class _Logs:
         for output in queue[:room]:
             output.resume()
 
-    def _of_newest_launch(self) -> list[tuple[Allocation, str, str]]:
-        """For a periodic or parameterized job: turn to the newest launch that has output."""
+    def _of_launches(self, *, only_newest: bool) -> list[Source]:
+        """For a periodic or parameterized job: the outputs of its latest launches. It turns to the newest of them."""
         parent = self._job_id
-        row = self._session.call(JOB_GET, id=parent, namespace=self._namespace).launches
-        for run in row.runs if row is not None else ():
-            self._job_id = run.job_id
-            with suppress(NotFound):
-                if run.job_id and (found := self._targets(first=True)):
-                    self._session.console.note(f"Showing the launch {run.job_id}")
-                    return found
-        self._job_id = parent
-        if row is not None and any(each.ended_ns for each in row.runs):
-            raise NotFound(
-                f'no launch of "{parent}" has logs any more; `encamp job failures {shlex.quote(parent)}` has '
-                f"their last errors"
-            )
-        return []
+        answer = self._job()
+        runs = answer.launches.runs if answer is not None and answer.launches is not None else ()
+        self._has_had_launches = any(run.ended_ns for run in runs)
+        found: list[Source] = []
+        for run in runs:
+            # the archive has the others
+            if run.job_id and not (found and run.ended_ns):
+                self._job_id = run.job_id
+                found += self._targets(first=True)
+            if found and only_newest:
+                self._session.console.note(f"Showing the launch {run.job_id}")
+                break
+        self._job_id = found[0].job_id if found else parent
+        return found
 
-    def _targets(self, *, first: bool) -> list[tuple[Allocation, str, str]]:
-        """(allocation, task, output) of all outputs that are not open yet, oldest allocation first."""
-        job = self._session.call(JOB_GET, id=self._job_id, namespace=self._namespace).job
-        pages = self._session.pages(ALLOC_LIST, job=self._job_id, namespace=self._namespace)
-        allocs = [each for page in pages for each in page.allocations]
-        if self._group:
-            allocs = [each for each in allocs if each.task_group == self._group]
+    def _targets(self, *, first: bool) -> list[Source]:
+        """The outputs of known allocations that are not open yet."""
+        allocs = self._allocs()
         alive = [each for each in allocs if not each.client_terminal]
         self._alive = {each.id: each.node_name or each.node_id[:8] for each in alive}
-        found = self._outputs(allocs if self._everything else alive, job)
+        found = self._outputs(allocs if self._everything else alive)
         # replacements that have not started have no output, and must not hide that of the failures before them
-        return self._outputs(allocs, job) if first and not found else found
+        return self._outputs(allocs) if first and not found else found
 
-    def _outputs(self, shown: list[Allocation], job: Job) -> list[tuple[Allocation, str, str]]:
+    def _outputs(self, shown: list[Allocation]) -> list[Source]:
+        answer = self._job() if shown else None
         found = []
         for alloc in sorted(shown, key=lambda each: (each.create_index, each.name)):
-            names = alloc_choice.task_names(alloc, job)
-            for task in [name for name in names if not self._task or name == self._task]:
-                if alloc.task_states and task in alloc.task_states and alloc.task_states[task].started_at_ns:
-                    found += [(alloc, task, kind) for kind in self._kinds]
-        return [each for each in found if (each[0].id, each[1], each[2]) not in self._seen]
+            for task in alloc_choice.task_names(alloc, answer.job if answer else None):
+                if task in alloc.task_states and alloc.task_states[task].started_at_ns:
+                    found += [
+                        Source(alloc.id, task, kind, alloc.job_id, alloc.task_group, alloc.create_index)
+                        for kind in self._kinds
+                    ]
+        return list(filter(self._is_wanted, found))
 
-    def _open(self, targets: list[tuple[Allocation, str, str]]) -> None:
-        for alloc, task, kind in targets:
-            self._seen.add((alloc.id, task, kind))
-            at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
+    def _open(self, targets: list[Source]) -> None:
+        for source in targets:
+            self._seen.add(source.key)
+            at: dict[str, Any] = source.request | {"namespace": self._namespace}
             # one wait is enough for all nodes, however many are down; followed logs are tried again anyway
             at |= {"wait": not (self._has_waited or self._follow), "paused": self._follow}
-            label = f"{alloc.id[:8]}/{task}"
+            label = f"{source.alloc_id[:8]}/{source.task}"
             color = self._colors.setdefault(label, _COLORS[len(self._colors) % len(_COLORS)])
             shown = paint(label, color, self._session.console.color)
             self._sources.append(
@@ -225,7 +275,9 @@ class _Logs:
 
     def _failed(self, output: Output, error: EncampError) -> None:
         output.end()
-        self._missing += 1
+        is_deleted = isinstance(error, NotFound) and bool(self._wishes["since_ns"])
+        if output.request["id"] not in self._optional and not is_deleted:
+            self._missing += 1
         self._has_waited |= isinstance(error, Unavailable)
         at = output.request
         self._session.console.warn(f"{at['id'][:8]}/{at['task']} {at['type']}: {error}")
@@ -236,8 +288,8 @@ class _Logs:
             sys.stdout.flush()
 
     def _over(self) -> bool:
-        job = self._session.call(JOB_GET, id=self._job_id, namespace=self._namespace).job
-        return job.status == "dead"
+        answer = self._job()
+        return answer is None or answer.job.status == "dead"
 
 
 def _compile(grep: str) -> re.Pattern[bytes] | None:

@@ -15,7 +15,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, eval_priority_option, option, verbose_option
 from daemon.cli.session import Session
-from daemon.cli.text import many
+from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, TaskStateName
@@ -50,7 +50,12 @@ def stop(
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
     """
-    stub = resolve.job(session, job)
+    try:
+        stub = resolve.job(session, job)
+    except NotFound:
+        if purge and _purge_logs(session, job):
+            return 0
+        raise
     if stub.id != job and not yes:
         _confirm(job, stub.id)
     at: dict[str, Any] = {"namespace": stub.namespace}
@@ -83,6 +88,17 @@ def stop(
             "tasks with `-purge -detach -no-shutdown-delay`"
         )
     return code
+
+
+def _purge_logs(session: Session, job_id: str) -> bool:
+    """For a job that was garbage collected. False: it has none."""
+    from daemon.cli import archived_logs
+
+    if not archived_logs.exist(session, job_id):
+        return False
+    session.call(JOB_DEREGISTER, id=job_id, purge=True)
+    session.console.line(clean(f'The job "{job_id}" was garbage collected; its logs are purged.'))
+    return True
 
 
 def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> list[str]:

@@ -4,6 +4,7 @@ ALLOC_DIR/ID                                  open only to the agent and the tas
 ALLOC_DIR/ID/alloc/{data,logs,tmp}            shared by the tasks
 ALLOC_DIR/ID/TASK/{local,secrets,private,tmp} of one task; secrets is a tmpfs if the agent may mount
 ALLOC_DIR/ID.incoming                         data of its predecessor, while it comes from another node
+ALLOC_DIR/.logs/ID                            its logs after its end (daemon/node/logs/archive.py)
 """
 
 from __future__ import annotations

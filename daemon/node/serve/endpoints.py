@@ -19,6 +19,7 @@ from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.service import Health
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory
+from daemon.node.logs.endpoints import ArchiveEndpoints
 from daemon.node.meta import NodeMeta
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.serve.command import run_command
@@ -44,8 +45,10 @@ class NodeEndpoints:
         meta: NodeMeta,
         collect_all: Callable[[], Awaitable[int]],
         traffic: Callable[[str], Awaitable[api.MeshTrafficResponse]],
+        archived: ArchiveEndpoints,
         exec_disabled: bool = False,
     ) -> None:
+        self._archived = archived
         self._runners = runners
         self._data_dir = data_dir
         self._core_mhz = core_mhz
@@ -174,7 +177,10 @@ class NodeEndpoints:
     @handles(api.FS_LOGS)
     async def logs(self, request: api.LogsRequest, call: Call) -> None:
         """FileSystem.Logs: frames of raw bytes."""
+        if request.id not in self._runners and await self._archived.send_if_archived(request, call):
+            return
         runner = self._runner(request.id)
+        self._archived.require_kept(runner.alloc_id)
         core = runner.core.tasks.get(request.task)
         if core is None:
             known = ", ".join(sorted(runner.core.tasks))

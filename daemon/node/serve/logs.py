@@ -38,12 +38,15 @@ class Place(NamedTuple):
 
 
 class LogReader:
-    """One reader of one stream. The files are in alloc/logs below `root`."""
+    """One reader of one stream. The files are in `folder` below `root`."""
 
-    def __init__(self, root: Path, task: str, kind: str) -> None:
+    def __init__(self, root: Path, task: str, kind: str, folder: str = "alloc/logs") -> None:
         if kind not in STREAMS:
             raise InvalidInput(f"type must be stdout or stderr, it is {kind!r}")
+        if "/" in task:
+            raise InvalidInput(f"{task[:80]!r} is not the name of a task")
         self._root = root
+        self._folder = folder
         self._prefix = f"{task}.{kind}"
         self._pattern = re.compile(re.escape(self._prefix) + r"\.(\d+)\Z")
         self._index = -1
@@ -53,14 +56,14 @@ class LogReader:
 
     def _indexes(self) -> list[int]:
         try:
-            found = list_directory(self._root, "alloc/logs")
+            found = list_directory(self._root, self._folder)
         except (NotFound, InvalidInput):
             return []
         return sorted(int(match.group(1)) for file in found if (match := self._pattern.match(file.name)))
 
     def _open(self, index: int) -> bool:
         try:
-            fd = open_file(self._root, f"alloc/logs/{self._prefix}.{index}")
+            fd = open_file(self._root, f"{self._folder}/{self._prefix}.{index}")
         except (NotFound, InvalidInput):
             return False
         self.close()
@@ -130,12 +133,18 @@ class LogReader:
                     return
                 self._at = found.st_size
 
+    def rotated_until_ns(self) -> int:
+        """If the reader is at the beginning of a log whose older files are gone: the time of that place. Else 0."""
+        if self._at or self._index <= 0 or self._indexes()[:1] != [self._index]:
+            return 0
+        return self._time_index().times(0, 1, os.fstat(self._fd).st_mtime_ns)[0][1]
+
     def _time_index(self) -> TimeIndex:
         if not self._times:
             if self._times is not None:
                 self._times.close()
             try:
-                fd = open_file(self._root, f"alloc/logs/{index_name(self._prefix, self._index)}")
+                fd = open_file(self._root, f"{self._folder}/{index_name(self._prefix, self._index)}")
             except EncampError:
                 fd = -1
             self._times = TimeIndex(fd)
@@ -217,6 +226,11 @@ async def stream_logs(
             await stream.send(b"")
             if not is_kept:
                 await stream.send(encode(FileFrame(file=request.file, file_event="file deleted")))
+            if (
+                request.reports_gap
+                and (until_ns := await in_thread(reader.rotated_until_ns)) > request.since_ns
+            ):
+                await stream.send(encode(FileFrame(file_event="file deleted", times=((0, until_ns),))))
         is_idle = False
         while True:
             is_over = ended()

@@ -47,7 +47,7 @@ from daemon.server.variables.access import access_warnings
 from daemon.server.vault import admission as vault
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
+from daemon.state.commands import AllocTransition, Collect, EvalsUpsert, JobDeregister, JobRegister
 from daemon.state.job_versions import same_spec, with_current_counts
 
 SOURCE_BYTES_MAX = 1_000_000
@@ -295,6 +295,8 @@ class JobEndpoints:
         await self.rollouts.stop(request, call)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:
+            if request.purge:
+                await self._purge_collected(namespace, request.id)
             return api.EvalIdResponse(index=self._context.state.index)
         evaluation = (
             None
@@ -320,6 +322,13 @@ class JobEndpoints:
             eval_create_index=changes.index if evaluation is not None else 0,
             job_modify_index=changes.result_as(JobRegistered).job_modify_index,
         )
+
+    async def _purge_collected(self, namespace: str, job_id: str) -> None:
+        """Its logs and failures have outlasted it."""
+        logs = self._context.state.logs_of(namespace, job_id)
+        if logs is not None and logs.nodes:
+            now_ns = self._context.clock.now_ns()
+            await self._context.propose(Collect(time_ns=now_ns, purged_logs=((namespace, job_id),)))
 
     async def _await_purge(self, key: tuple[str, str], limit_s: float) -> None:
         """Callers expect the job to be gone after the response, and most tasks end within moments."""

@@ -34,6 +34,7 @@ from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
+from daemon.server.endpoints.log_archive import LogArchiveEndpoints
 from daemon.server.endpoints.login import LoginEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
@@ -142,6 +143,7 @@ def endpoints(parts: Parts) -> list[object]:
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),
+        LogArchiveEndpoints(context, parts.to_node),
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
         VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens)),

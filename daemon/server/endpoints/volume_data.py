@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 from collections.abc import Callable
 from typing import Any
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Caller, Role
 from daemon.api.base import Empty, Query
 from daemon.api.operation import Operation
 from daemon.jobspec.rules.volumes import VOLUME_ID
@@ -272,12 +270,9 @@ class VolumeDataEndpoints:
         node = self._context.state.node(volume.node_id)
         if why := out_of_reach(self._context.state, volume) or too_old(node):
             raise Conflict(f'volume "{volume.name}" cannot be reached: {why}')
-        # the node answers this server, and not the caller
-        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
+        assert node is not None
         request = api.NodeVolumeRequest(id=volume.node_id, storage_id=volume.storage_id, **fields)
-        return await self._to_node.forward(
-            request, dataclasses.replace(call, operation=operation, caller=server, target=node)
-        )
+        return await self._to_node.ask(operation, request, node, call)
 
     # ---- for nodes ----
 

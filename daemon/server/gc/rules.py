@@ -29,6 +29,7 @@ from daemon.model.enums import (
 from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_KEPT_NS
 from daemon.model.job import Job
+from daemon.model.log_archive import RETENTION_NS
 from daemon.state.commands import Collect
 from daemon.state.job_versions import VERSIONS_KEPT
 from daemon.state.state import State
@@ -89,6 +90,11 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
     ]
     if expired:
         yield Collect(time_ns=now_ns, failures=tuple(sorted(expired)[:JOBS_PER_WRITE]))
+    unused = [
+        row.key for row in state.table("job_logs").values() if row.modify_time_ns < now_ns - RETENTION_NS
+    ]
+    if unused:
+        yield Collect(time_ns=now_ns, expired_logs=tuple(sorted(unused)[:JOBS_PER_WRITE]))
     deployments: list[str] = []
     for checked, row in enumerate(list(state.deployments()), 1):
         if checked % _AT_ONCE == 0:

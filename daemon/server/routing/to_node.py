@@ -7,11 +7,11 @@ connected to another server is reached through the leader, which knows the serve
 from __future__ import annotations
 
 import dataclasses
-from typing import Any
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.api.catalog import (
     ALLOC_PULL,
     NODE_META_APPLY,
@@ -20,6 +20,7 @@ from daemon.api.catalog import (
     OPERATIONS,
     PULL_SINCE,
 )
+from daemon.api.operation import Operation
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
@@ -28,6 +29,9 @@ from daemon.rpc.timeouts import TO_NODE_CALL_S
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.state.state import State
+
+Q = TypeVar("Q")
+A = TypeVar("A")
 
 
 class NodeRouter:
@@ -76,6 +80,14 @@ class NodeRouter:
         if node_id == self._local_id:
             return await self._local[call.operation.name](request, call)
         return await call.forward(await self._connection(node_id, call), request, TO_NODE_CALL_S)
+
+    async def ask(self, operation: Operation[Q, A], request: Q, node: Node, call: Call) -> A:
+        """Ask a node in this server's name, for a call that this server has authorized."""
+        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
+        answer: A = await self.forward(
+            request, dataclasses.replace(call, operation=operation, caller=server, target=node)
+        )
+        return answer
 
     async def _connection(self, node_id: str, call: Call) -> Connection:
         """The node's connection to this server, or else the one to the leader. Raises: Unavailable."""

@@ -10,8 +10,10 @@ from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
 from daemon.model.job import Job
+from daemon.model.log_archive import RETENTION_NS
 from daemon.state.apply.alerts import remember_lost
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.jobs import purge_job
 from daemon.state.commands import Collect
 
@@ -23,6 +25,7 @@ def apply_collect(draft: Draft, command: Collect) -> None:
     """Delete what is listed, if that is still allowed."""
     tables = draft.tables
     tables.allocs.expect(list(command.allocs))
+    removed = []
     for alloc_id in command.allocs:
         alloc = tables.allocs.bare(alloc_id)
         if alloc is None:
@@ -31,6 +34,9 @@ def apply_collect(draft: Draft, command: Collect) -> None:
             draft.drop(alloc_id, f"desired {alloc.desired_status}, is {alloc.client_status}: not over")
             continue
         draft.remove_alloc(alloc)
+        removed.append(alloc)
+    remember_nodes(draft, removed)
+    _forget_logs(draft, command)
     for eval_id in command.evals:
         evaluation = tables.evals.get(eval_id)
         if evaluation is None:
@@ -53,6 +59,15 @@ def apply_collect(draft: Draft, command: Collect) -> None:
     tables.allocs.tidy()
 
 
+def _forget_logs(draft: Draft, command: Collect) -> None:
+    for row in filter(None, map(draft.tables.job_logs.get, command.expired_logs)):
+        if row.modify_time_ns < draft.time_ns - RETENTION_NS:
+            draft.remove(draft.tables.job_logs, row.key)
+    for key in command.purged_logs:
+        purge_logs(draft, *key)
+        draft.remove(draft.tables.failures, key)
+
+
 def _collect_job(draft: Draft, key: tuple[str, str]) -> None:
     job = draft.tables.jobs.get(key)
     if job is None:
@@ -69,9 +84,9 @@ def _collect_job(draft: Draft, key: tuple[str, str]) -> None:
 
 
 def purge_with_evaluations(draft: Draft, job: Job) -> None:
-    """Remove a job that has ended, and leave nothing of it but its failure history."""
+    """Remove a job that has ended, and leave nothing of it but its failure history and its logs."""
     evals = draft.tables.evals_of_job(job.key)
-    purge_job(draft, job, keeps_failures=True)
+    purge_job(draft, job, keeps_history=True)
     for evaluation in evals:
         draft.remove_eval(evaluation)
 

@@ -13,6 +13,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.rollout import Phase
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.job_logs import purge_logs, remember_nodes
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
@@ -163,11 +164,14 @@ def apply_jobs_purge(draft: Draft, command: JobsPurge) -> None:
             purge_job(draft, job)
 
 
-def purge_job(draft: Draft, job: Job, *, keeps_failures: bool = False) -> None:
+def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
     """Remove a job, its versions and allocations; its open evaluations end."""
-    if not keeps_failures:
-        draft.remove(draft.tables.failures, job.key)
     allocs = list(draft.tables.allocs.by_job(job.key))
+    if keeps_history:
+        remember_nodes(draft, allocs)
+    else:
+        draft.remove(draft.tables.failures, job.key)
+        purge_logs(draft, *job.key)
     draft.tables.allocs.expect([alloc.id for alloc in allocs])
     for alloc in allocs:
         draft.remove_alloc(alloc)

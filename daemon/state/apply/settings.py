@@ -103,6 +103,8 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         forget_intentions(draft, name)
         for job_id in sorted(each.job_id for each in tables.failures.values() if each.namespace == name):
             draft.remove(tables.failures, (name, job_id))
+        for key in sorted(each.key for each in tables.job_logs.values() if each.namespace == name):
+            draft.remove(tables.job_logs, key)
         for job_id in sorted(each.job_id for each in tables.bindings.values() if each.namespace == name):
             draft.remove(tables.bindings, (name, job_id))
         for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):

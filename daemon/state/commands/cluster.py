@@ -85,7 +85,7 @@ class RestoreEnd(Command, frozen=True, kw_only=True):
 class Collect(Command, frozen=True, kw_only=True):
     """Garbage collection: delete what is listed. An id that no longer exists is not an error."""
 
-    newer: ClassVar[dict[str, int]] = {"failures": 4}
+    newer: ClassVar[dict[str, int]] = {"failures": 4, "expired_logs": 5, "purged_logs": 5}
 
     evals: tuple[str, ...] = ()
     allocs: tuple[str, ...] = ()
@@ -94,6 +94,10 @@ class Collect(Command, frozen=True, kw_only=True):
     deployments: tuple[str, ...] = ()
     #: the jobs whose histories have expired failures.
     failures: tuple[tuple[str, str], ...] = ()
+    #: the jobs whose archived logs have all expired.
+    expired_logs: tuple[tuple[str, str], ...] = ()
+    #: collected jobs that a user purges.
+    purged_logs: tuple[tuple[str, str], ...] = ()
 
 
 class AuthoritySet(Command, frozen=True, kw_only=True):

@@ -107,6 +107,8 @@ CSIVolume.Detach                    csi-write-volume             operator
 CSIVolume.Get                       csi-read-volume              operator reader
 CSIVolume.List                      csi-list-volume              operator reader
 CSIVolume.Put                       csi-write-volume             operator
+ClientLogArchive.List               -
+ClientLogArchive.Read               -
 ClientVolume.CheckSeed              -
 ClientVolume.Export                 -
 ClientVolume.Import                 -
@@ -204,6 +206,9 @@ Node.BeginVolumeStep                -                            node
 Node.Deregister                     node:write                   operator
 Node.Diagnose                       node:read                    operator reader
 Node.Evaluate                       node:write                   operator
+LogArchive.List                     read-logs                    operator reader
+LogArchive.Read                     read-logs                    operator reader
+Node.LogOwners                      -                            node
 Node.FetchDisk                      -                            node
 Node.FetchVolumeFiles               -                            node
 Node.GetClientAllocs                -                            node

@@ -147,6 +147,7 @@ client {
   gc_inode_usage_threshold = 60
   gc_max_allocs            = 10
   usage_history_mb         = 50
+  log_archive_mb           = 60
   gc_parallel_destroys     = 4
   min_dynamic_port         = 25000
   max_dynamic_port         = 26000

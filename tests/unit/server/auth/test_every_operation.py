@@ -38,6 +38,7 @@ LEAST = {
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
+        ClientLogArchive.List ClientLogArchive.Read Node.LogOwners
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume
@@ -60,7 +61,7 @@ LEAST = {
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
-    "read-logs": "FileSystem.Logs",
+    "read-logs": "FileSystem.Logs LogArchive.List LogArchive.Read",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
     "register-job": "Allocations.PullImage HostVolume.Release Job.Register Rollout.Stage Route.Retry",
@@ -119,6 +120,7 @@ LEAST = {
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """HTTPS.Sign HTTPS.Watch Node.IssueCertificate Node.ReadCatalog
+    Node.LogOwners
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.WatchIngress Node.ReportLoad Node.CSIVolume Node.ReportCSI

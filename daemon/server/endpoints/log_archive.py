@@ -1,0 +1,101 @@
+"""Lists and reads the logs that nodes have kept, and tells nodes which ones were purged."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.errors import EncampError, NotFound, Unavailable
+from daemon.model.log_archive import JobLogs
+from daemon.model.node import Node
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.node_secret import authenticate
+from daemon.server.context import ServerContext
+from daemon.server.queries import namespace_of
+from daemon.server.routing.to_node import NodeRouter
+
+_NODE_S = 5.0
+
+
+class LogArchiveEndpoints:
+    """The handlers."""
+
+    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
+        self._context = context
+        self._to_node = to_node
+
+    def _owner(self, namespace: str, job_id: str) -> JobLogs:
+        owner = self._context.state.logs_of(namespace_of(namespace), job_id)
+        if owner is None:
+            raise NotFound(f"there are no logs of a job {job_id!r}; `encamp job status` lists the jobs")
+        return owner
+
+    def _node(self, node_id: str) -> Node:
+        node = self._context.state.node(node_id)
+        if node is None:
+            raise NotFound("the node was removed")
+        if node.lost:
+            raise Unavailable(f"the node is {node.status}")
+        return node
+
+    def _node_ids(self, owner: JobLogs, request: api.ArchiveListRequest) -> set[str]:
+        """The nodes on which an allocation may have ended since the request's time."""
+        state = self._context.state
+        times = list(owner.nodes.items())
+        job_ids = [request.job_id]
+        if state.children(owner.namespace, request.job_id) is not None:
+            parent = owner.namespace, request.job_id
+            job_ids += [job.id for job in state.jobs() if (job.namespace, job.parent_id) == parent]
+        for job_id in job_ids:
+            allocs = state.allocs_by_job(owner.namespace, job_id, brief=True)
+            times += [(alloc.node_id, alloc.modify_time_ns) for alloc in allocs if alloc.client_terminal]
+        return {node_id for node_id, at_ns in times if state.calendar.day_ns(at_ns) >= request.since_ns}
+
+    @handles(api.ARCHIVE_LIST)
+    async def list_logs(self, request: api.ArchiveListRequest, call: Call) -> api.ArchiveListResponse:
+        """A page's token is `NODE/ALLOCATION`. Raises: NotFound."""
+        owner = self._owner(request.namespace, request.job_id)
+        first_id, _, first_alloc = request.next_token.partition("/")
+        node_ids = sorted(id_ for id_ in self._node_ids(owner, request) if id_ >= first_id)
+        if not node_ids:
+            return api.ArchiveListResponse()
+        node_id, *later = node_ids
+        asked = api.NodeArchiveListRequest(
+            id=node_id,
+            owner=replace(owner, nodes={}),
+            job_id=request.job_id,
+            since_ns=request.since_ns,
+            next_token=first_alloc if node_id == first_id else "",
+        )
+        page = await self._page(asked, call)
+        token = f"{node_id}/{page.next_token}" if page.next_token else next(iter(later), "")
+        node = self._context.state.node(node_id)
+        return replace(page, node_id=node_id, node_name=node.name if node else node_id[:8], next_token=token)
+
+    async def _page(self, asked: api.NodeArchiveListRequest, call: Call) -> api.ArchiveListResponse:
+        try:
+            async with asyncio.timeout(_NODE_S):
+                return await self._to_node.ask(api.NODE_ARCHIVE_LIST, asked, self._node(asked.id), call)
+        except TimeoutError:
+            return api.ArchiveListResponse(problem="the node does not respond")
+        except EncampError as error:
+            return api.ArchiveListResponse(problem=error.message)
+
+    @handles(api.ARCHIVE_READ)
+    async def read(self, request: api.ArchiveReadRequest, call: Call) -> None:
+        """Pass on the node's stream. Raises: NotFound, Unavailable."""
+        owner = replace(self._owner(request.namespace, request.job_id), nodes={})
+        asked = api.NodeArchiveReadRequest(id=request.node_id, owner=owner, log=replace(request, token=""))
+        await self._to_node.ask(api.NODE_ARCHIVE_READ, asked, self._node(request.node_id), call)
+
+    @handles(api.NODE_LOG_OWNERS)
+    async def owners(self, request: api.LogOwnersRequest, call: Call) -> api.LogOwnersResponse:
+        """Raises: Unavailable."""
+        state = self._context.state
+        if state.index < request.known_index:
+            raise Unavailable("this server has not caught up with the node")
+        authenticate(state, request.node_id, request.secret_id)
+        owners = filter(None, (state.own_logs(*key) for key in request.jobs))
+        return api.LogOwnersResponse(owners=tuple(replace(owner, nodes={}) for owner in owners))

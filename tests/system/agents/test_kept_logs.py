@@ -1,0 +1,134 @@
+"""The logs of terminated allocations outlast their directories and records, within a budget."""
+
+import json
+import subprocess
+
+import pytest
+
+from daemon.api import catalog as api
+from daemon.rpc.sync_client import Connection
+from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
+from tests.support.disks import disk
+from tests.support.harness import wait_for
+from tests.support.jobs import service
+
+
+def start(make_agent, settings=""):
+    config = BOTH_ROLES.replace("client {", f"client {{\ngc_max_allocs = 2\n{settings}\n")
+    return make_agent(config + WITH_RAW_EXEC, dev=False).start()
+
+
+def batch(name, script, *, job="", task=""):
+    return f"""
+job "{name}" {{
+  type = "batch"
+  {job}
+  task "t" {{
+    driver = "raw_exec"
+    {task}
+    config {{
+      command = "/bin/sh"
+      args = {json.dumps(["-c", script])}
+    }}
+  }}
+}}"""
+
+
+def finish(agent, name, text, *options):
+    agent.run("job", "run", *options, agent.job(text))
+    wait_for("its end", lambda: agent.json("job", "inspect", *options, name)["Job"]["Status"] == "dead")
+
+
+def collect(agent, remaining=0):
+    def is_collected():
+        agent.run("system", "gc")
+        return len(list(agent.directory.glob("data/alloc/*/alloc"))) == remaining
+
+    wait_for("the collection", is_collected, 60)
+
+
+def words(agent, *arguments):
+    return [
+        line.split()[-1] for line in agent.run("job", "logs", *arguments, limit_s=120).stdout.splitlines()
+    ]
+
+
+def on_disk(agent, word):
+    return not subprocess.run(["grep", "-rq", word, agent.directory / "data/alloc"], check=False).returncode
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize(("launches", "versions"), [(6, 2), pytest.param(1000, 11, marks=pytest.mark.long)])
+def test_every_output_of_launches_and_deployments_can_be_read(make_agent, launches, versions):
+    agent = start(make_agent)
+    for version in range(versions):
+        args = json.dumps(["-c", f"echo v{version}; exec sleep 9999"])
+        agent.run("job", "run", agent.job(service("web", command="/bin/sh", args=args)))
+    agent.run("job", "run", agent.job(batch("work", "echo $NOMAD_JOB_ID", job="parameterized {}")))
+    with Connection.open(f"ipc://{agent.socket}") as connection:
+        request = api.JOB_DISPATCH.request(job_id="work")
+        ids = [connection.call(api.JOB_DISPATCH, request).dispatched_job_id for _ in range(launches)]
+    wait_for("their ends", lambda: agent.allocs(ids[-1])[-1:] and not agent.running(ids[-1]), 600)
+    wait_for("all outputs", lambda: sorted(words(agent, "-all", "work")) == sorted(ids), 120)
+    assert agent.run("alloc", "logs", "-job", ids[0]).stdout == f"{ids[0]}\n"
+
+    collect(agent, remaining=1)
+    agent.stop()
+    agent.start()
+    assert sorted(words(agent, "-since", "24h", "work")) == sorted(ids)
+    assert words(agent, ids[0]) == ids[:1]
+    assert words(agent, "-since", "24h", "web") == [f"v{version}" for version in range(versions)]
+    assert words(agent, "web") == [f"v{versions - 1}"]
+    assert agent.run("job", "logs", "-since", "24h", "web").stderr == ""
+
+    agent.run("job", "stop", "-purge", ids[0])
+    assert sorted(words(agent, "-all", "work")) == sorted(ids[1:])
+
+
+def test_a_purge_deletes_logs_and_a_new_namespace_never_sees_them(make_agent):
+    agent = start(make_agent)
+    at = "-namespace", "team"
+    for word, removal in (
+        ("first", ("namespace", "delete", "team")),
+        ("second", ("job", "stop", *at, "-purge", "a")),
+    ):
+        agent.run("namespace", "apply", "team")
+        finish(agent, "a", batch("a", f"echo {word}"), *at)
+        collect(agent)
+        assert words(agent, *at, "-all", "a") == [word]
+        agent.run(*removal)
+    finish(agent, "a", batch("a", "echo third"), *at)
+    assert words(agent, *at, "-all", "a") == ["third"]
+    assert on_disk(agent, "third")
+    agent.run("job", "stop", *at, "-purge", "a")
+    wait_for("their deletion", lambda: not on_disk(agent, r"^\(first\|second\|third\)$"))
+
+
+def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent):
+    agent = start(make_agent, "log_archive_mb = 3")
+    finish(agent, "quiet", batch("quiet", "echo precious"))
+    for run in range(3):
+        script = f"yes $(printf %01000d 0) | head -n 11000; echo end{run}"
+        finish(agent, "noisy", batch("noisy", script, task="logs { max_file_size = 1 }"))
+        said = agent.run("job", "logs", "-since", "1h", "-grep", "end", "noisy")
+        assert f"end{run}" in said.stdout
+        assert "has deleted logs from before" in said.stderr
+        assert "were rotated out" in said.stderr
+        folders = [agent.directory / "data/alloc/.logs", *agent.directory.glob("data/alloc/*/alloc/logs")]
+        assert int(subprocess.check_output(["du", "-skc", *folders]).split()[-2]) <= 3 * 1024
+    collect(agent)
+    assert words(agent, "quiet") == ["precious"]
+
+
+@pytest.mark.root
+def test_logs_go_when_the_disk_fills(make_agent, tmp_path):
+    with disk(tmp_path / "agent/data/alloc", 600) as small:
+        agent = start(make_agent, 'gc_interval = "200ms"')
+        finish(agent, "a", batch("a", "echo output"))
+        collect(agent)
+        assert on_disk(agent, "^output")
+        small.fill()
+        wait_for("the gap", lambda: "for lack of room" in agent.run("job", "logs", "a", check=False).stderr)
+        small.free()
+        assert not on_disk(agent, "^output")
+        agent.stop()
