@@ -8,7 +8,7 @@ JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 unexport PYTHONDONTWRITEBYTECODE
 # for what is slow to build and independent of the checkout
 CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
-SOURCES := encamp.py daemon plugins gossip tui
+SOURCES := encamp daemon plugins gossip tui
 # most modules of the dependencies are never imported, and Python compiles the others at their first import
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
 # with autoload, pytest rewrites the assertions of every package that has a plugin: all of encamp and of hypothesis

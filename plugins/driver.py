@@ -23,6 +23,7 @@ from plugins.common import LogConfig as LogConfig
 from plugins.common import TaskNotFound as TaskNotFound
 
 if TYPE_CHECKING:
+    from plugins.cache import Cache
     from plugins.supervisor.client import SupervisorClient
 
 Health = Literal["undetected", "unhealthy", "healthy"]
@@ -236,6 +237,10 @@ class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
     oom_kills: int = 0
 
 
+#: a key of `DriverEvent.details`. Of consecutive events with it, the task keeps only the last.
+PROGRESS = "encamp_progress"
+
+
 class DriverEvent(msgspec.Struct, frozen=True, kw_only=True):
     """Progress that a driver adds to the task's events, e.g. of an image pull."""
 
@@ -267,6 +272,7 @@ class DriverContext(msgspec.Struct, frozen=True, kw_only=True):
     alloc_dir: the directory that contains the allocations' directories; None in tests of a driver that does not need
         it.
     config: the agent's `plugin "NAME" { config { ... } }` block, already checked against `plugin_config`.
+    cache_dir: where `cache` is; None in tests.
     emit: accepts progress events from any thread.
     supervisor: None when no supervisor runs (in tests of a driver that does not need one).
     """
@@ -280,6 +286,14 @@ class DriverContext(msgspec.Struct, frozen=True, kw_only=True):
     emit: Callable[[DriverEvent], None] = lambda event: None
     logger: logging.Logger = logging.getLogger("encamp.driver")
     supervisor: SupervisorClient | None = None
+    cache_dir: Path | None = None
+
+    @property
+    def cache(self) -> Cache:
+        """For what the driver prepares once for many tasks."""
+        from plugins.cache import Cache
+
+        return Cache(self.cache_dir or self.data_dir / "cache" / "entries")
 
 
 class Driver(ABC):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from typing import Any
 
+from plugins import packages
 from plugins.driver import Driver
 from plugins.kit import DriverContract, ShellContract
 from plugins.manager import PluginManager
@@ -16,6 +17,8 @@ def contract_of(name: str) -> type[DriverContract]:
 
     Raises: LookupError with what to do.
     """
+    if folder := packages.folder_of(name):
+        packages.activate(folder)
     plugins = PluginManager()
     failures = plugins.load_all()
     kind: type[Driver] | None = plugins.drivers().get(name)

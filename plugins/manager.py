@@ -27,7 +27,7 @@ import msgspec
 import pluggy
 from msgspec import inspect
 
-from plugins import configblock, spec
+from plugins import configblock, packages, spec
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
@@ -61,6 +61,7 @@ class _Forms(NamedTuple):
 
     task: inspect.Type
     settings: inspect.Type | None
+    has_common_settings: bool = False
 
 
 class PluginManager:
@@ -218,10 +219,14 @@ class PluginManager:
 
     def _host_others(self, hosts: Hosts) -> None:
         """Start the plugins of third parties, also those that are gone and may have left tasks."""
+        from plugins.damage import REMEDY, damage
         from plugins.hosts.device import hosted_device
         from plugins.hosts.driver import hosted_driver
         from plugins.hosts.probe import hosted_fingerprinter
 
+        if problem := damage():
+            self.refused["encamp"] = f"{problem}. {REMEDY}"
+            self.logger.error("%s", self.refused["encamp"])
         for name, problem in usurpers().items() if _may_have_foreign() else ():
             self.refused[name] = problem
             self.logger.error("%s", problem)
@@ -252,7 +257,9 @@ class PluginManager:
         for facts in description.drivers:
             settings = type_of(facts.plugin_config) if facts.plugin_config is not None else None
             if facts.name not in self._forms or facts.name in self._may_replace:
-                self._forms[facts.name] = _Forms(type_of(facts.task_config), settings)
+                self._forms[facts.name] = _Forms(
+                    type_of(facts.task_config), settings, has_common_settings=True
+                )
         for device in description.devices:
             settings = type_of(device.plugin_config) if device.plugin_config is not None else None
             self._forms.setdefault(device.name, _Forms(inspect.AnyType(), settings))
@@ -292,9 +299,17 @@ class PluginManager:
         if driver not in self._forms:
             return [("", f"no plugin {driver!r} is installed (installed: {', '.join(sorted(self._forms))})")]
         settings = self._forms[driver].settings
+        problems: configblock.Problems = []
+        if self._forms[driver].has_common_settings:
+            from plugins.hosts.settings import CommonSettings, split
+
+            common, config = split(config, settings)
+            problems = configblock.check(CommonSettings, common)
         if settings is None:
-            return [(str(key), f"plugin {driver!r} takes no settings") for key in config]
-        return configblock.check_type(settings, config)
+            return problems + [
+                (str(key), f"plugin {driver!r} takes no settings of its own") for key in config
+            ]
+        return problems + configblock.check_type(settings, config)
 
 
 def _flat(lists: list[Any]) -> list[Any]:
@@ -310,6 +325,8 @@ def _flat(lists: list[Any]) -> list[Any]:
 def _may_have_foreign() -> bool:
     """False if no other package names our entry point group. That saves an agent the 2 MB of importlib.metadata."""
     if any(hasattr(each, "find_distributions") for each in sys.meta_path if each is not PathFinder):
+        return True
+    if packages.installed():
         return True
     try:
         return any(Path(each).is_file() for each in sys.path) or any(
@@ -330,7 +347,12 @@ def installed_points() -> dict[str, EntryPoint]:
         name: EntryPoint(name=name, value=module, group=spec.ENTRY_POINT_GROUP)
         for name, module in BUILT_IN.items()
     }
-    for point in entry_points(group=spec.ENTRY_POINT_GROUP):
+    with_own_folder = [
+        EntryPoint(name=name, value=value, group=spec.ENTRY_POINT_GROUP)
+        for manifest in packages.installed().values()
+        for name, value in manifest.points.items()
+    ]
+    for point in (*entry_points(group=spec.ENTRY_POINT_GROUP), *with_own_folder):
         # another package cannot replace a built-in plugin
         if point.name not in BUILT_IN:
             found[point.name] = point

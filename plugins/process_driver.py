@@ -7,11 +7,15 @@ how it ended.
 
 from __future__ import annotations
 
+import asyncio
 import errno
+import inspect
 import os
+import re
 import shutil
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ClassVar, cast
 
 import msgspec
@@ -19,9 +23,11 @@ import msgspec
 from plugins import configblock
 from plugins.cgroups.layout import Limits, plan
 from plugins.driver import (
+    PROGRESS,
     Capabilities,
     ConfigError,
     DriverError,
+    DriverEvent,
     ExecIO,
     ExitResult,
     Fingerprint,
@@ -36,6 +42,9 @@ from plugins.supervisor.users import Account, find_account
 
 #: temporary errors of a start.
 _PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC, errno.EDQUOT)
+#: apart from the loop's own threads, which slow drivers would use up. Calls of `command` never overlap.
+_PREPARATIONS = ThreadPoolExecutor(32, "prepare")
+_COMMANDS = ThreadPoolExecutor(1, "command")
 
 
 class Command(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,11 +53,13 @@ class Command(msgspec.Struct, frozen=True, kw_only=True):
     argv: the program and its arguments. A program without a slash is searched in the task's directory and on the PATH.
     env: the whole environment; None: the task's.
     work_dir: "": the task's directory.
+    limit_memory: the kernel kills the task when it exceeds the `memory` or `memory_max` of its `resources`.
     """
 
     argv: Sequence[str]
     env: Mapping[str, str] | None = None
     work_dir: str = ""
+    limit_memory: bool = False
 
 
 class ProcessDriver(SupervisedDriver):
@@ -59,6 +70,12 @@ class ProcessDriver(SupervisedDriver):
 
     capabilities: ClassVar[Capabilities] = Capabilities(network_modes=("host", "bridge"))
     programs: ClassVar[tuple[str, ...]] = ()
+
+    def prepare(self, task: TaskConfig, config: Any, progress: Callable[[str], None]) -> None:
+        """Do slow work before each start, in a thread, for example with `self.context.cache`. Raises: DriverError.
+
+        `progress` shows a line in the task's events, in place of the last one. It raises once the task is stopped.
+        """
 
     @abstractmethod
     def command(self, task: TaskConfig, config: Any) -> Command:
@@ -85,9 +102,37 @@ class ProcessDriver(SupervisedDriver):
             config = configblock.decode(self.task_config, task.config)
         except ConfigError as error:
             raise DriverError(f"task config: {error}") from error
-        return await self.launch(
-            task, self.command(task, config), find_account(task.user or str(os.geteuid()))
-        )
+        account = find_account(task.user or str(os.geteuid()))
+        await self.__prepare(task, config)
+        return await self.launch(task, await self.__command(task, config), account)
+
+    async def __prepare(self, task: TaskConfig, config: Any) -> None:
+        # a driver for encamp 0.4 may have a helper of this name
+        if not inspect.ismethod(self.prepare) or "progress" not in inspect.signature(self.prepare).parameters:
+            return
+        is_over = False
+
+        def progress(message: str) -> None:
+            if is_over:
+                raise DriverError("the task was stopped")
+            self.context.emit(DriverEvent(task_id=task.id, message=message, details={PROGRESS: "true"}))
+
+        try:
+            if inspect.iscoroutinefunction(self.prepare):
+                await self.prepare(task, config, progress)
+            else:
+                await asyncio.wrap_future(_PREPARATIONS.submit(self.prepare, task, config, progress))
+        finally:
+            is_over = True
+
+    async def __command(self, task: TaskConfig, config: Any) -> Command:
+        try:
+            return await asyncio.wrap_future(_COMMANDS.submit(self.command, task, config))
+        except Exception as error:
+            # a driver for encamp 0.4 may need the loop's thread, as asyncio and sqlite3 then say
+            if isinstance(error, DriverError) or not re.search("event loop|thread", str(error)):
+                raise
+        return self.command(task, config)
 
     async def launch(
         self,
@@ -110,9 +155,12 @@ class ProcessDriver(SupervisedDriver):
         path = env.get("PATH") or DEFAULT_PATH
         program = find_program(command.argv[0], task.task_dir, path)
         machine = self.supervisor.machine
+        if command.limit_memory and (machine is None or "memory" not in machine.controllers):
+            message = "The memory limit is not enforced, because this agent cannot use the memory cgroup"
+            self.context.emit(DriverEvent(task_id=task.id, message=message))
         cgroup: dict[str, Any] | None = None
         if not join and machine is not None:
-            limits = Limits(cpu_shares=task.limits.cpu_mhz, cores=",".join(map(str, task.limits.cores)))
+            limits = _limits(task, with_memory=command.limit_memory)
             layout = plan(machine, self.supervisor.cgroup_parent, self.supervisor.cgroup_of(task.id), limits)
             cgroup, join = cast(dict[str, Any], layout), layout["dirs"]
         spec = ProcessSpec(
@@ -147,6 +195,16 @@ class ProcessDriver(SupervisedDriver):
             return await run_command(self.supervisor, task_id, spec, io)
         except StartFailed as error:
             raise DriverError(f"cannot run {program!r}: {error}") from error
+
+
+def _limits(task: TaskConfig, *, with_memory: bool) -> Limits:
+    wanted = task.limits
+    limits = Limits(cpu_shares=wanted.cpu_mhz, cores=",".join(map(str, wanted.cores)))
+    if with_memory and wanted.memory_max_mb >= 0:
+        limits.memory_bytes = max(wanted.memory_mb, wanted.memory_max_mb) << 20
+    if with_memory and wanted.memory_max_mb:
+        limits.memory_low_bytes = wanted.memory_mb << 20
+    return limits
 
 
 def _explain(error: StartFailed, spec: ProcessSpec) -> DriverError:

@@ -28,7 +28,7 @@ _DRIVER = '''\
 """The task driver {name}: runs a command with a lower priority. Change `command`, and it runs something else."""
 
 import msgspec
-from encamp import Command, ProcessDriver, hookimpl
+from encamp import Command, ProcessDriver, TaskConfig, hookimpl
 
 
 class Config(msgspec.Struct, forbid_unknown_fields=True):
@@ -46,12 +46,13 @@ class Driver(ProcessDriver):
     task_config = Config
     programs = ("nice",)
 
-    def command(self, task, config):
-        return Command(argv=["nice", "-n", str(config.niceness), config.command, *config.args])
+    def command(self, task: TaskConfig, config: Config) -> Command:
+        argv = ["nice", "-n", str(config.niceness), config.command, *config.args]
+        return Command(argv=argv, limit_memory=True)
 
 
 @hookimpl
-def encamp_drivers():
+def encamp_drivers() -> list[type[Driver]]:
     return [Driver]
 '''
 
@@ -93,15 +94,16 @@ job "{name}" {{
 _README = """\
 # The task driver {name} for encamp
 
-Install it into the Python environment of encamp, and restart the agent:
+Install it, and restart the agent:
 
 ```shell
-pip install .
+encamp plugin install .
 encamp plugin doctor {name}
 encamp job run {name}.nomad.hcl
 ```
 
-`pytest` runs the tests. `python -c "help('encamp')"` and encamp's manual, "Task drivers", have the rules.
+`pytest` runs the tests, in an environment that has encamp.
+`python -c "help('encamp')"` and encamp's manual, "Task drivers", have the rules.
 """
 
 

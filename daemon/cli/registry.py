@@ -268,6 +268,8 @@ TABLE: tuple[Entry, ...] = (
     Entry("plugin", "", "Write, install and examine plugins."),
     Entry("plugin status", "csi:plugin_status", "List the CSI plugins, or show one with its tasks."),
     Entry("plugin list", "plugin:list_", "List the installed plugins."),
+    Entry("plugin install", "plugin:install", "Install a plugin with libraries of its own."),
+    Entry("plugin remove", "plugin:remove", "Remove a plugin."),
     Entry("plugin doctor", "plugin:doctor", "Examine plugins on this machine."),
     Entry("plugin new", "plugin:new", "Write a package with a task driver."),
     Entry("region", "", "Inspect the regions."),

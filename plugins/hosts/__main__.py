@@ -2,7 +2,8 @@
 
 FD is the socket to the agent, NAME and VALUE are those of the plugin's entry point. What the plugin prints and logs
 goes to standard error, which the agent reads. With the word `describe` in place of FD, the process only prints what the
-plugin brings, as JSON; with `examine`, what is wrong with it.
+plugin brings, as JSON; with `examine`, what is wrong with it. A further argument is the folder of a plugin that is not
+installed yet.
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ import socket
 import sys
 from contextlib import suppress
 from importlib.metadata import EntryPoint
+from pathlib import Path
 
 import msgspec
 
-from plugins import syscalls
+from plugins import packages, syscalls
 from plugins.hosts.calls import UNUSABLE_STATUS
 from plugins.hosts.channel import Channel
 from plugins.hosts.inside import Inside, description_of
@@ -38,7 +40,7 @@ async def _serve(sock: socket.socket, plugins: PluginManager) -> None:
 
 def main(argv: list[str]) -> int:
     """Load the plugin, and serve the agent until it closes the socket. Returns the exit status."""
-    number, name, value = argv[1:]
+    number, name, value, *staged = argv[1:]
     syscalls.die_with_parent()
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(str(_OOM_SCORE))
@@ -48,8 +50,14 @@ def main(argv: list[str]) -> int:
     out = os.dup(1)
     os.dup2(2, 1)
     logging.basicConfig(format="%(levelname)s %(message)s", level=logging.INFO, stream=sys.stderr)
-    # a plugin that was removed and is back may lie elsewhere now
-    point = installed_points().get(name) or EntryPoint(name=name, value=value, group=ENTRY_POINT_GROUP)
+    point = EntryPoint(name=name, value=value, group=ENTRY_POINT_GROUP)
+    if staged:
+        packages.activate(Path(staged[0]))
+    else:
+        # a plugin that was removed and is back may lie elsewhere now
+        point = installed_points().get(name, point)
+        if folder := packages.folder_of(name):
+            packages.activate(folder)
     plugins = PluginManager(points={name: point})
     try:
         plugins.load(name)

@@ -63,6 +63,7 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     node_id: str
     node_name: str
     data_dir: str
+    cache_dir: str = ""
     alloc_dir: str = ""
     config: dict[str, Any] = {}
     dev: bool = False

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from plugins import packages
 from plugins.hosts.calls import LOAD_S, Description, Finding, environment
 from plugins.python_command import python_command
 
@@ -52,6 +53,7 @@ def _description(name: str, value: str) -> Description:
             cached.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             fresh = cached.with_suffix(f".{os.getpid()}")
             fresh.write_bytes(text)
+            fresh.chmod(0o644)
             fresh.replace(cached)
     return description
 
@@ -60,11 +62,11 @@ class PluginProcessError(Exception):
     """The plugin's process has failed. The message says how."""
 
 
-def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
+def _ask(question: str, name: str, value: str, limit_s: float, *more: str) -> bytes:
     """The last line that a process of the plugin prints. Raises: PluginProcessError."""
     try:
         done = subprocess.run(
-            python_command("plugins.hosts", question, name, value),
+            python_command("plugins.hosts", question, name, value, *more),
             capture_output=True,
             timeout=limit_s,
             env=environment(),
@@ -83,6 +85,11 @@ def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
     return done.stdout.rstrip(b"\n").rpartition(b"\n")[2]
 
 
+def load_from(folder: Path, name: str, value: str) -> None:
+    """Try a plugin before it is installed. Raises: PluginProcessError."""
+    _ask("describe", name, value, _EXAMINE_S, str(folder))
+
+
 def findings(name: str, value: str) -> list[Finding]:
     """What is wrong with a plugin, and with all that it brings."""
     try:
@@ -93,6 +100,10 @@ def findings(name: str, value: str) -> list[Finding]:
 
 def _cache_file(name: str, value: str) -> Path | None:
     """The file for this state of the plugin's code; None: there is no cache, or the code cannot be found."""
+    if folder := packages.folder_of(name):
+        # the version of encamp or of Python may change under it
+        version = name, sys.prefix, sys.version, os.stat(__file__).st_mtime_ns
+        return folder / f".description-{hashlib.sha256(repr(version).encode()).hexdigest()[:32]}.json"
     try:
         spec = importlib.util.find_spec(value.partition(":")[0].partition(".")[0])
         base = os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser()

@@ -10,6 +10,7 @@ fault, the supervisor tells the task's end, stops it and removes it.
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, ClassVar, TypeVar, cast
@@ -17,6 +18,7 @@ from typing import Any, ClassVar, TypeVar, cast
 import msgspec
 
 from plugins.common import DriverError, ExitResult, TaskNotFound
+from plugins.configblock import decode
 from plugins.driver import (
     Driver,
     DriverContext,
@@ -30,7 +32,10 @@ from plugins.driver import (
 from plugins.hosts.calls import DriverFacts, Setting
 from plugins.hosts.channel import Channel, ChannelLost, Unexpected, WrongAnswer
 from plugins.hosts.hosts import HostedPlugin
+from plugins.hosts.schema import type_of
+from plugins.hosts.settings import CommonSettings, split
 from plugins.supervisor.commands import signal_number
+from plugins.supervisor.users import check_allowed, find_account
 
 T = TypeVar("T")
 
@@ -55,6 +60,7 @@ class HostedDriver(Driver):
     """One driver of a plugin in another process. `plugins.manager` makes a class of it for each such driver."""
 
     plugin: ClassVar[HostedPlugin]
+    facts: ClassVar[DriverFacts]
 
     def __init__(self, context: DriverContext) -> None:
         super().__init__(context)
@@ -67,6 +73,10 @@ class HostedDriver(Driver):
         self._made_for = 0
         self._making = asyncio.Lock()
         self.plugin.answers.emit[self.name] = context.emit
+        self.plugin.drivers.append((self._handles, context.data_dir))
+        schema = self.facts.plugin_config
+        common, self._own_config = split(context.config, type_of(schema) if schema is not None else None)
+        self._settings = decode(CommonSettings, common)
 
     # everything below runs on the loop of the plugins
 
@@ -95,7 +105,8 @@ class HostedDriver(Driver):
             node_name=context.node_name,
             data_dir=str(context.data_dir),
             alloc_dir=str(context.alloc_dir or ""),
-            config=context.config,
+            cache_dir=str(self.plugin.hosts.cache_of(self.plugin)),
+            config=self._own_config,
             dev=context.dev,
             supervisor=str(context.supervisor.directory) if context.supervisor is not None else "",
         )
@@ -265,6 +276,8 @@ class HostedDriver(Driver):
 
     async def fingerprint(self) -> Fingerprint:
         """What the driver says, or what is wrong with its plugin."""
+        if not self._settings.enabled:
+            return Fingerprint(health="undetected", description="disabled in the agent's configuration")
 
         async def ask() -> Fingerprint:
             found = await self._send(await self._channel(0), "fingerprint", Fingerprint)
@@ -283,6 +296,12 @@ class HostedDriver(Driver):
         await self.plugin.hosts.here(self.plugin.process.next_change())
 
     async def start(self, task: TaskConfig) -> TaskHandle:
+        settings = self._settings
+        if not settings.enabled:
+            raise DriverError(f"driver {self.name!r} is disabled in the configuration of this agent")
+        if settings.denied_host_uids or settings.denied_host_gids:
+            account = find_account(task.user or str(os.geteuid()))
+            check_allowed(self.name, account, settings.denied_host_uids, settings.denied_host_gids)
         return await self.plugin.hosts.here(self._start(task))
 
     async def recover(self, handle: TaskHandle) -> None:
@@ -342,5 +361,6 @@ def hosted_driver(plugin: HostedPlugin, facts: DriverFacts) -> type[HostedDriver
         "capabilities": facts.capabilities,
         "task_config": _AnyConfig,
         "plugin": plugin,
+        "facts": facts,
     }
     return type("HostedDriver", (HostedDriver,), fields)

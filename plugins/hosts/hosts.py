@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shutil
 import threading
 import time
 from collections.abc import Collection, Coroutine, Iterator
@@ -20,6 +21,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from plugins import packages
 from plugins.common import DriverError
 from plugins.hosts.answers import Answers
 from plugins.hosts.calls import LOAD_S, Description, DriverFacts
@@ -75,6 +77,16 @@ class HostedPlugin:
         self._record = record
         #: it is not installed any more, and was needed by a task since the agent's start.
         self.is_removed = self.is_needed = False
+        self.had_own_folder = packages.folder_of(process.name) is not None
+        #: for each of its drivers: the ids of its tasks, and its data directory.
+        self.drivers: list[tuple[Collection[str], Path]] = []
+
+    @property
+    def is_obsolete(self) -> bool:
+        """It is not installed any more, and no task needs it."""
+        if self.had_own_folder and packages.folder_of(self.process.name) is None:
+            return not any(tasks for tasks, _ in self.drivers)
+        return self.is_removed and not self.is_needed
 
     @property
     def description(self) -> Description:
@@ -193,6 +205,18 @@ class Hosts:
     def is_closed(self) -> bool:
         return self._loop.is_closed()
 
+    def cache_of(self, plugin: HostedPlugin) -> Path:
+        """Beside the records, whose directory tasks cannot enter."""
+        return self._directory.with_name("plugin-cache") / plugin.process.name
+
+    def _forget(self, plugin: HostedPlugin) -> None:
+        (self._directory / f"{plugin.process.name}.json").unlink(missing_ok=True)
+        shutil.rmtree(self.cache_of(plugin), ignore_errors=True)
+        for _, data_dir in plugin.drivers:
+            # what a driver has stored there may be the data of its tasks
+            with suppress(OSError):
+                data_dir.rmdir()
+
     def close(self) -> None:
         """End all plugins; their tasks continue. Takes a limited time."""
         if not self._thread.is_alive():
@@ -205,8 +229,8 @@ class Hosts:
                     name, record
                 )  # it has loaded after the agent's start, and is used from the next one on
             is_configured = not _names(plugin.description).isdisjoint(self._configured)
-            if plugin.is_removed and not plugin.is_needed and not is_configured:
-                (self._directory / f"{name}.json").unlink(missing_ok=True)
+            if plugin.is_obsolete and not is_configured:
+                self._forget(plugin)
 
         async def end() -> None:
             for owner in self._owners:

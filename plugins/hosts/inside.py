@@ -118,6 +118,7 @@ class Inside:
                 node_name=setting.node_name,
                 data_dir=Path(setting.data_dir),
                 alloc_dir=Path(setting.alloc_dir) if setting.alloc_dir else None,
+                cache_dir=Path(setting.cache_dir) if setting.cache_dir else None,
                 config=setting.config,
                 dev=setting.dev,
                 emit=emit,

@@ -13,12 +13,12 @@ from vulture import Vulture
 
 from tests import ROOT
 
-SOURCES = ("encamp.py", "daemon", "plugins", "gossip", "tui")
+SOURCES = ("encamp", "daemon", "plugins", "gossip", "tui")
 #: decorators that enter a function in a table.
 REGISTERING = ["@applies", "@command", "@function", "@handles", "@hookimpl", "@hookspec", "@route"]
 #: who uses it -> patterns of `file:name`.
 USED_ELSEWHERE = {
-    "Python": ["encamp.py:__*__"],
+    "Python": ["encamp/__init__.py:__*__"],
     "click": ["daemon/cli/framework.py:format_*"],
     "http.server": [
         f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")

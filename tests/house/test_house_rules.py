@@ -15,7 +15,9 @@ from tests.support.syntax import full_name, imported_names
 
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = [name for name in ("daemon", "plugins", "gossip", "tui") if (ROOT / name).is_dir()]
-SOURCES = sorted(path for name in PACKAGES for path in (ROOT / name).rglob("*.py")) + [ROOT / "encamp.py"]
+SOURCES = sorted(path for name in PACKAGES for path in (ROOT / name).rglob("*.py")) + [
+    ROOT / "encamp/__init__.py"
+]
 
 #: cores: nothing in them may wait, read a clock or draw randomness.
 PURE = (

@@ -14,8 +14,8 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def modules(root: Path) -> dict[str, Path]:
     found = {}
-    for top in ("daemon", "plugins", "gossip", "tui", "encamp.py"):
-        for path in [root / top] if top.endswith(".py") else (root / top).rglob("*.py"):
+    for top in ("daemon", "plugins", "gossip", "tui", "encamp"):
+        for path in (root / top).rglob("*.py"):
             found[".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")] = path
     return found
 
@@ -46,7 +46,6 @@ def test_there_is_no_circle() -> None:
 def test_a_circle_is_seen_inside_a_function_and_for_types(tmp_path: Path) -> None:
     for package in ("daemon", "plugins", "gossip"):
         (tmp_path / package).mkdir()
-    (tmp_path / "encamp.py").write_text("")
     (tmp_path / "daemon/one.py").write_text("def f():\n    from daemon import two\n")
     (tmp_path / "daemon/two.py").write_text("if TYPE_CHECKING:\n    from daemon.one import f\n")
     with pytest.raises(CycleError):

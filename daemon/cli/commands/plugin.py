@@ -1,4 +1,4 @@
-"""`encamp plugin list`, `doctor` and `new`: for those who write or install drivers and fingerprinters."""
+"""The `encamp plugin` commands for those who write or install drivers and fingerprinters."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import Any
 import click
 
 from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, settings_of
-from daemon.cli.text import Cell, Spans, Styled, table
+from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.text import Cell, Spans, Styled, clean, table
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+
+_RESTART = "Now restart the agent: `systemctl restart encamp`."
 
 
 @command("list", example="encamp plugin list")
@@ -66,17 +68,57 @@ def list_(ctx: click.Context, as_json: bool) -> None:
             )
 
 
+@command(
+    "install", example="encamp plugin install ./my-driver\nencamp plugin install -wheels ./wheels my-driver"
+)
+@click.argument("package")
+@option(
+    "-wheels",
+    multiple=True,
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    metavar="DIR",
+    help="Take all packages from this folder, and use no network. Can be repeated.",
+)
+@click.pass_context
+def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
+    """Install or upgrade a plugin on this machine, with libraries of its own.
+
+    PACKAGE is a folder, a wheel, or anything else that `pip install` takes.
+    """
+    from daemon.cli import plugin_packages
+
+    # pip would fetch a stranger's package that has the name of the folder
+    is_local = any(Path(package, file).exists() for file in ("pyproject.toml", "setup.py"))
+    name, manifest = plugin_packages.install(str(Path(package).absolute()) if is_local else package, wheels)
+    text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {_RESTART}"
+    Console(settings_of(ctx).color).line(clean(text))
+
+
+@command("remove", example="encamp plugin remove my-driver")
+@click.argument("name")
+@click.pass_context
+def remove(ctx: click.Context, name: str) -> None:
+    """Remove a plugin's package from this machine, with its libraries. Its tasks keep running, but cannot restart."""
+    from daemon.cli import plugin_packages
+
+    manifest = plugin_packages.remove(name)
+    Console(settings_of(ctx).color).line(clean(f"Removed {', '.join(manifest.points)}. {_RESTART}"))
+
+
 @command("doctor", example="encamp plugin doctor my-driver")
 @click.argument("names", nargs=-1)
 @click.pass_context
 def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
     """Check plugins as an agent on this machine would load them, by default all third-party plugins. Exits 1 when
     one has a problem."""
+    from plugins.damage import REMEDY, damage
     from plugins.hosts.calls import Finding
     from plugins.hosts.descriptions import findings
     from plugins.manager import PluginManager, installed_points, usurpers
 
     console = Console(settings_of(ctx).color)
+    if problem := damage():
+        console.warn(f"{problem}. {REMEDY}")
     values = {name: point.value for name, point in installed_points().items()}
     unknown = [name for name in names if name not in values]
     if unknown:
@@ -124,8 +166,8 @@ def new(ctx: click.Context, name: str) -> None:
     Console(settings_of(ctx).color).lines(
         [
             f"A driver was written to {place}. Next:",
-            f"  pip install -e './{place}[test]'   # into encamp's Python environment",
-            f"  pytest {place}                     # its tests",
-            f"  encamp plugin doctor {name}       # on this machine",
+            f"  encamp plugin install ./{place}",
+            f"  encamp plugin doctor {name}",
+            f"  pytest {place}   # in an environment that has encamp",
         ]
     )

@@ -11,6 +11,8 @@ from importlib.metadata import Distribution, PathDistribution
 from pathlib import Path
 
 from daemon.cli.installer.rules import is_portable
+from plugins import packages as plugin_packages
+from plugins.damage import damage
 
 _SITE = "lib/python3.*/site-packages"
 
@@ -24,11 +26,36 @@ def installed(home: Path) -> dict[str, Distribution]:
 def plugins(home: Path) -> set[str]:
     """The names of an environment's third-party plugins."""
     others = (package for name, package in installed(home).items() if name != "encamp")
-    return {point.name for each in others for point in each.entry_points.select(group="encamp.plugins")}
+    names = {point.name for each in others for point in each.entry_points.select(group="encamp.plugins")}
+    return names.union(*(manifest.points for manifest in plugin_packages.installed(home).values()))
+
+
+def _carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
+    root = plugin_packages.root_of(new)
+    for folder, manifest in plugin_packages.installed(old).items():
+        target = root / folder.name
+        theirs, ours = folder / plugin_packages.MANIFEST, target / plugin_packages.MANIFEST
+        if ours.exists() and ours.stat().st_mtime_ns >= theirs.stat().st_mtime_ns:
+            yield f"Kept {folder.name}, which {new} already has"
+            continue
+        partial = root / ".work"
+        shutil.rmtree(partial, ignore_errors=True)
+        shutil.copytree(folder, partial, symlinks=True)
+        for script in filter(Path.is_file, partial.glob("bin/*")):
+            _use_python(script, old, new)
+        shutil.rmtree(target, ignore_errors=True)
+        partial.rename(target)
+        yield f"Carried over {folder.name} {manifest.version}"
+
+
+def _use_python(script: Path, old: Path, new: Path) -> None:
+    own = re.escape(bytes(old)) + rb"/bin/python\S*"
+    script.write_bytes(re.sub(rb"\A#!" + own, b"#!%b/bin/python" % bytes(new), script.read_bytes()))
 
 
 def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
     """Copy what `new` lacks, except what is `bundled` with either. Yields a message for each package."""
+    yield from _carry_plugin_folders(old, new)
     present = installed(new)
     for name, package in installed(old).items():
         if name in bundled:
@@ -46,6 +73,23 @@ def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
         else:
             why = "it is compiled for another Python" if files else "it has no list of its files"
             yield f"Did not carry over {name} {package.version}: {why}"
+
+
+def repair(intact: Path, home: Path) -> Iterator[str]:
+    """Undo what pip has done to encamp for another package. `intact`: the same build. Yields messages."""
+    site = next(home.glob(_SITE), None)
+    if site is None or not (problem := damage(site)):
+        return
+    present = installed(home)
+    for name, package in installed(intact).items():
+        files = [str(each) for each in package.files or () if "__pycache__" not in each.parts]
+        if name == "encamp":
+            for file in (file for file in files if file.endswith(".py") and file.count("/") == 1):
+                shutil.copy2(str(package.locate_file(file)), site / file)
+        elif name in present and present[name].version != package.version:
+            _remove(present[name], home)
+            _copy(package, files, intact, home)
+    yield f"Repaired: {problem}. Restart the agent"
 
 
 def _installed_ns(package: Distribution) -> int:
@@ -75,8 +119,7 @@ def _copy(package: Distribution, files: list[str], old: Path, new: Path) -> None
         target.parent.mkdir(parents=True, exist_ok=True)
         partial = shutil.copyfile(source, target.with_name(f".{target.name}.new"))
         if target.parent == new / "bin":
-            own = re.escape(bytes(old)) + rb"/bin/python\S*"
-            partial.write_bytes(re.sub(rb"\A#!" + own, b"#!%b/bin/python" % bytes(new), partial.read_bytes()))
+            _use_python(partial, old, new)
         shutil.copystat(source, partial)
         # a server runs as its own user, whatever umask pip had
         partial.chmod(0o755 if source.stat().st_mode & 0o100 else 0o644)

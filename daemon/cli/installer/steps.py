@@ -40,6 +40,8 @@ class Installer:
         new = versions.add(unpacked, release)
         if old and old.home == new.home:
             echo(f"encamp {release.version} is already installed in {new.home}")
+            for message in packages.repair(unpacked, new.home):
+                echo(message)
         else:
             if old:
                 self._prepare(old, new)
@@ -61,7 +63,7 @@ class Installer:
         if (wanted := packages.plugins(old.home)) and (broken := wanted - _usable_plugins(new)):
             raise Conflict(
                 f"the new version cannot load these plugins: {', '.join(sorted(broken))}; {unchanged}. Install them "
-                f"with `{new.home}/bin/python -m pip install --upgrade PACKAGE`, check them with `{new.command} plugin "
+                f"with `{new.command} plugin install PACKAGE`, check them with `{new.command} plugin "
                 "doctor`, and run this command again. -force upgrades without them"
             )
         # also if the old version rejects it: its agent may have started before the mistake was made

@@ -31,9 +31,13 @@ class Host:
     needs_forwarding: bool = False
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
+    #: what is wrong with encamp's own files and libraries.
+    damage: str = ""
 
 
 def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
+    if host.damage:
+        yield HostNote(text=host.damage, advice="`encamp help install` shows how to repair it.")
     if host.own is not None:
         yield from _address(host, host.own)
         if host.firewall is not None:

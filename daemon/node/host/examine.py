@@ -16,6 +16,7 @@ from daemon.node.network import programs
 from daemon.node.network.blockage import dns_blocker
 from daemon.node.network.plan import Bridge, conflict
 from plugins.cgroups.detect import find_machine
+from plugins.damage import damage
 from plugins.fingerprint.files import text_of
 
 
@@ -32,6 +33,7 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         overlapping_route=conflict(bridge, text_of(Path("/proc/self/net/route"))),
         needs_forwarding=bool(shutil.which("podman")) or any(Path(config.client.cni_config_dir).glob("*")),
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
+        damage=damage(),
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )
     return list(notes(host, config))

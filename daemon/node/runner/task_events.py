@@ -16,7 +16,7 @@ from daemon.model.tasks import (
     TaskEvent,
     TaskState,
 )
-from plugins.driver import ExitResult
+from plugins.driver import PROGRESS, ExitResult
 
 #: events kept for each task, and as many again about its checks.
 EVENTS_MAX = 10
@@ -28,6 +28,8 @@ def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
     before = state.events
     if event.type == EventType.TERMINATED:
         before = tuple(_without_stderr(each) if STDERR in each.details else each for each in before)
+    if before and PROGRESS in event.details and PROGRESS in before[-1].details:
+        before = before[:-1]
     # a check that keeps changing must not displace the events that explain a restart
     is_check = event.type in CHECK_EVENTS
     alike = [at for at, each in enumerate(before) if (each.type in CHECK_EVENTS) == is_check]

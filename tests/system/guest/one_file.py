@@ -41,9 +41,9 @@ def guest(tmp_path_factory):
     driver = work / "source/contrib/example-driver"
     subprocess.run([sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", srv, driver], check=True)
     site = next(tree.glob("lib/python*/site-packages"))
-    source = (site / "encamp.py").read_text()
+    source = (site / "encamp/__init__.py").read_text()
     for version in (__version__, NEXT, BROKEN):
-        (site / "encamp.py").write_text(source.replace(__version__, version))
+        (site / "encamp/__init__.py").write_text(source.replace(__version__, version))
         if version == BROKEN:
             (site / "daemon/agent/run.py").write_text("raise SystemExit('a planted bug')")
         pack(tree, version, srv, level=1)

@@ -9,7 +9,7 @@ Import from here only; everything else may move. A plugin has hooks, marked with
 `encamp plugin new NAME` writes a package to begin with, and `encamp help drivers` shows the manual. The docstrings have
 the rules and the fields; `help('encamp.Driver')` shows one class. What belongs together:
 
-    a driver that starts processes   ProcessDriver, Command
+    a driver that starts processes   ProcessDriver, Command, Cache
     any other driver                 Driver, Capabilities, DriverContext, Fingerprint, TaskHandle, ExitResult,
                                      TaskStats, DriverEvent, ExecIO, LogWriter
     what a driver gets for a task    TaskConfig, Limits, PortMapping, TaskNetwork, Mount, LogConfig, decode
@@ -29,6 +29,7 @@ from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.spec import hookimpl
 
 if TYPE_CHECKING:
+    from plugins.cache import Cache
     from plugins.configblock import decode
     from plugins.device import (
         Device,
@@ -65,6 +66,7 @@ if TYPE_CHECKING:
 __version__ = "0.5.0"
 
 __all__ = [
+    "Cache",
     "Capabilities",
     "Command",
     "ConfigError",
@@ -107,6 +109,7 @@ __all__ = [
 
 #: where the other names come from. They are loaded when they are used, because every command imports this module.
 _HOMES = {
+    "plugins.cache": ("Cache",),
     "plugins.configblock": ("decode",),
     "plugins.device": (
         "Device",

@@ -1,0 +1,157 @@
+"""Installs and removes the folders of plugins (plugins/packages.py).
+
+Theory: pip fills a hidden folder, which replaces the plugin's only when the plugin has been loaded from it.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import re
+import shutil
+import subprocess
+import sys
+import zipfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib.metadata import PathDistribution, version
+from pathlib import Path
+
+import msgspec
+
+import encamp
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from plugins import mounts, packages
+from plugins.cache import make_readable
+from plugins.folder import Folder
+from plugins.hosts.descriptions import PluginProcessError, descriptions, load_from
+from plugins.manager import BUILT_IN, installed_points
+from plugins.python_command import python_command
+from plugins.spec import ENTRY_POINT_GROUP
+
+_PIP_S = 3600.0
+
+
+def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packages.Manifest]:
+    """Returns the package's name too. Raises: Conflict, InvalidInput."""
+    with _workplace() as work:
+        staged = work / "new"
+        _run_pip(requirement, wheel_folders, staged)
+        name, manifest = _requested(staged)
+        folder = packages.root_of() / name
+        _check(staged, manifest, folder)
+        (staged / packages.MANIFEST).write_bytes(msgspec.json.encode(manifest))
+        make_readable(staged)
+        with Folder.at(staged) as opened:
+            mounts.sync(opened)
+        if folder.exists():
+            folder.rename(work / "old")
+        staged.rename(folder)
+    # other users cannot store the descriptions there
+    descriptions(manifest.points)
+    return name, manifest
+
+
+def remove(name: str) -> packages.Manifest:
+    """`name`: of the package, or of one of its plugins. Raises: NotFound, Conflict."""
+    known = packages.installed()
+    folder = packages.folder_of(name) or packages.root_of() / _normalized(name)
+    if folder not in known:
+        if name in BUILT_IN:
+            raise Conflict(f"the plugin {name!r} is a part of encamp, and cannot be removed")
+        if (point := installed_points().get(name)) is not None and point.dist is not None:
+            command = f"{sys.executable} -m pip uninstall {point.dist.name}"
+            raise Conflict(f"the plugin {name!r} was installed with pip; remove it with `{command}`")
+        raise NotFound(f"no plugin {name!r} is installed; `encamp plugin list` shows all")
+    with _workplace() as work:
+        folder.rename(work / "old")
+    return known[folder]
+
+
+@contextmanager
+def _workplace() -> Iterator[Path]:
+    """An empty folder beside those of the plugins, for one command at a time. Raises: Conflict."""
+    root = packages.root_of()
+    work = root / ".work"
+    try:
+        for folder in (root.parent.parent, root.parent, root):
+            if not folder.exists():
+                folder.mkdir()
+                folder.chmod(0o755)
+        with Folder.at(root.resolve()) as locked:
+            fcntl.flock(locked.fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            shutil.rmtree(work, ignore_errors=True)
+            work.mkdir()
+            try:
+                yield work
+            finally:
+                shutil.rmtree(work, ignore_errors=True)
+    except BlockingIOError:
+        raise Conflict(
+            "another command is installing or removing a plugin; wait until it has ended"
+        ) from None
+    except PermissionError:
+        raise Conflict(f"cannot write to {root}; use sudo") from None
+    except OSError as error:
+        raise Conflict(f"cannot change {root}: {error}") from None
+
+
+def _run_pip(requirement: str, wheel_folders: Sequence[Path], target: Path) -> None:
+    # a plugin exchanges objects of these with encamp. With empty wheels, pip checks their versions, and fetches none
+    shared = {"encamp": encamp.__version__, "msgspec": version("msgspec"), "pluggy": version("pluggy")}
+    stand_ins = [_empty_wheel(target.parent, *each) for each in shared.items()]
+    options = ["--target", str(target), "--no-input", "--no-warn-conflicts", "--root-user-action=ignore"]
+    options += ["--disable-pip-version-check", "--no-cache-dir", "--quiet"]
+    if wheel_folders:
+        options += ["--no-index", *(f"--find-links={folder}" for folder in wheel_folders)]
+    words = python_command("pip", "install", *options, "--", requirement, *stand_ins)
+    try:
+        subprocess.run(words, stdout=sys.stderr, check=True, timeout=_PIP_S)
+    except subprocess.SubprocessError:
+        versions = ", ".join(map(" ".join, shared.items()))
+        raise Conflict(
+            f"pip has failed, and nothing was changed. A plugin must accept {versions}. Without a network, bring its "
+            "wheel and those of its dependencies, and add -wheels DIR"
+        ) from None
+    for name, number in shared.items():
+        shutil.rmtree(target / f"{name}-{number}.dist-info")
+
+
+def _empty_wheel(folder: Path, name: str, number: str) -> str:
+    path = folder / f"{name}-{number}-py3-none-any.whl"
+    info = f"{name}-{number}.dist-info"
+    with zipfile.ZipFile(path, "w") as wheel:
+        wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {number}\n")
+        wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr(f"{info}/RECORD", "")
+    return str(path)
+
+
+def _requested(staged: Path) -> tuple[str, packages.Manifest]:
+    for mark in staged.glob("*.dist-info/REQUESTED"):
+        package = PathDistribution(mark.parent)
+        if points := {
+            point.name: point.value for point in package.entry_points.select(group=ENTRY_POINT_GROUP)
+        }:
+            return _normalized(package.name), packages.Manifest(package.version, points)
+    raise InvalidInput(f"that package has no entry point in {ENTRY_POINT_GROUP!r}; see `encamp help drivers`")
+
+
+def _check(staged: Path, manifest: packages.Manifest, folder: Path) -> None:
+    for reserved in ("encamp", "plugins"):
+        if (staged / reserved / "__init__.py").exists() or (staged / f"{reserved}.py").exists():
+            raise Conflict(f"the plugin or a dependency has a module `{reserved}`, as encamp does; rename it")
+    for name, value in manifest.points.items():
+        if name in BUILT_IN:
+            raise Conflict(f"encamp has a built-in plugin {name!r}; rename the package's entry point")
+        if (other := packages.folder_of(name)) is not None and other != folder:
+            raise Conflict(f"the package {other.name} has a plugin {name!r} too; remove that first")
+        try:
+            load_from(staged, name, value)
+        except PluginProcessError as error:
+            raise Conflict(
+                f"nothing was changed, because the plugin {name!r} does not load: {error}"
+            ) from None
+
+
+def _normalized(name: str) -> str:
+    return re.sub(r"[-_.]+", "-", name).lower()

@@ -1,0 +1,45 @@
+"""The plugins of `encamp plugin install`. Each has a folder with its libraries, which only its own process imports."""
+
+from __future__ import annotations
+
+import os
+import site
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+MANIFEST = "encamp-plugin.json"
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """`points`: the values of the package's entry points, by the names of its plugins."""
+
+    version: str
+    points: dict[str, str]
+
+
+def root_of(environment: str | Path = sys.prefix) -> Path:
+    return Path(environment, "share", "encamp", "plugins")
+
+
+def installed(environment: str | Path = sys.prefix) -> dict[Path, Manifest]:
+    """By their folders, which have the names of the packages."""
+    found = {}
+    for file in sorted(root_of(environment).glob(f"[!.]*/{MANIFEST}")):
+        with suppress(OSError, msgspec.MsgspecError):
+            found[file.parent] = msgspec.json.decode(file.read_bytes(), type=Manifest)
+    return found
+
+
+def folder_of(plugin: str) -> Path | None:
+    return next((folder for folder, manifest in installed().items() if plugin in manifest.points), None)
+
+
+def activate(folder: Path) -> None:
+    """Let this process and its children prefer the folder's libraries to those that are not imported yet."""
+    sys.path.insert(0, str(folder))
+    site.addsitedir(str(folder))
+    for name, first in (("PYTHONPATH", folder), ("PATH", folder / "bin")):
+        os.environ[name] = os.pathsep.join(filter(None, (str(first), os.environ.get(name))))
