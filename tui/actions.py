@@ -1,7 +1,8 @@
 """The registry of actions: keys, labels, and what they need. Help, footer, palette and menus are made from it. Pure.
 
 Theory: most actions are commands of the command line, with the selected object filled in. So they do exactly what
-people know, with the same checks and messages. A dangerous action asks first, with the object's name.
+people know, with the same checks and messages. An action that changes something asks first, with
+the object's name.
 """
 
 from __future__ import annotations
@@ -75,11 +76,13 @@ ACTIONS: tuple[Action, ...] = (
     Action("right", "right", "to the right", "map"),
     Action("choose", "enter", "open", "map", foot="open"),
     Action("measure", "M", "CPU or memory", "map", foot="CPU/memory"),
+    Action("interrupt", "ctrl+x", "interrupt the command", "command", foot="interrupt"),
     # all pages
     Action("back", "escape", "back"),
     Action("search", "slash", "search", foot="search"),
     Action("invert", "exclamation_mark", "show what does not match"),
     Action("prompt", "colon", "type a command or a page"),
+    Action("commands", "H", "the commands that have run"),
     Action("next_tab", "tab,right_square_bracket", "next tab", foot="next tab"),
     Action("previous_tab", "shift+tab,left_square_bracket", "previous tab"),
     Action("next_sort", "greater_than_sign", "sort by the next column"),
@@ -112,7 +115,8 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('services')", "0", "services"),
     Action("page('variables')", "v", "variables"),
     Action("page('routes')", "", "routes"),
-    Action("page('alerts')", "", "alerts"),
+    Action("page('alerts')", "W", "alerts"),
+    Action("page('cluster')", "i", "cluster status", capability="node:read"),
     Action("page('volumes')", "", "volumes"),
     Action("page('namespaces')", "", "namespaces"),
     Action("page('pools')", "", "node pools"),
@@ -123,6 +127,7 @@ ACTIONS: tuple[Action, ...] = (
     # looking at the selected object
     Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),
     Action("why", "x", "why the job is not running", needs="job", foot="why", capability="read-job"),
+    Action("failures", "", "its failures of the last week", needs="job", capability="read-job"),
     Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit", capability="register-job"),
     Action("edit_outside", "ctrl+e", "edit the job in $EDITOR", needs="job", changes=True, capability="register-job"),
     Action("tasks", "t", "tasks and their usage", needs="alloc", foot="tasks", capability="read-job"),
@@ -137,22 +142,32 @@ ACTIONS: tuple[Action, ...] = (
             "Restart all allocations of job {job}, one at a time?"),
     _change("revert", "B", "revert to an earlier version", "job", "revert-job", ""),
     _change("dispatch", "I", "dispatch the job", "job", "dispatch-job", ""),
+    _change("launch", "", "launch the periodic job now", "job", "force-periodic-job",
+            "job periodic force -detach -- {job}", "Launch job {job} now?"),
     _change("purge_job", "", "stop and delete the job", "job", "purge-job", "job stop -detach -yes -purge {job}",
             "Stop job {job}, and delete it with its history?"),
-    _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}"),
+    _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}",
+            "Start job {job} again?"),
     _change("evaluate_job", "", "evaluate and reschedule", "job", "evaluate-job",
-            "job eval -detach -force-reschedule {job}"),
+            "job eval -detach -force-reschedule {job}",
+            "Evaluate job {job}, and reschedule its failed allocations?"),
     _change("restart_alloc", "", "restart its tasks in place", "alloc", "alloc-lifecycle", "alloc restart {alloc}",
             "Restart the tasks of {name}?"),
     _change("stop_alloc", "", "stop the allocation, and replace it", "alloc", "alloc-lifecycle",
             "alloc stop -detach {alloc}", "Stop {name}, and let the servers replace it?"),
     _change("drain", "D", "drain the node", "node", "node:write", "node drain -enable -detach -yes -{deadline} {node}",
             "Migrate all allocations off node {node_name}, {within}?", "drain"),
-    _change("undrain", "", "cancel the drain", "node", "node:write", "node drain -disable -yes {node}"),
-    _change("ineligible", "", "mark the node ineligible", "node", "node:write", "node eligibility -disable {node}"),
-    _change("eligible", "U", "mark the node eligible", "node", "node:write", "node eligibility -enable {node}"),
-    _change("silence", "", "silence the alert for an hour", "alert", "operator:write", "alerts silence -- {alert}"),
-    _change("unsilence", "", "end its silence", "alert", "operator:write", "alerts unsilence -- {alert}"),
+    _change("undrain", "", "cancel the drain", "node", "node:write", "node drain -disable -yes {node}",
+            "Cancel the drain of node {node_name}?"),
+    _change("ineligible", "", "mark the node ineligible", "node", "node:write", "node eligibility -disable {node}",
+            "Mark node {node_name} as ineligible?"),
+    _change("eligible", "U", "mark the node eligible", "node", "node:write", "node eligibility -enable {node}",
+            "Mark node {node_name} as eligible?"),
+    _change("silence", "", "silence the alert for an hour", "alert", "operator:write", "alerts silence -- {alert}",
+            "Silence {alert} for an hour?"),
+    _change("silence_for", "", "silence it for longer, with a reason", "alert", "operator:write", ""),
+    _change("unsilence", "", "end its silence", "alert", "operator:write", "alerts unsilence -- {alert}",
+            "End the silence of {alert}?"),
     _change("promote", "P", "promote the canaries", "deployment", "promote-deployment",
             "deployment promote -detach {deployment}", "Promote the canaries of job {job}?", "promote"),
     _change("promote_job", "P", "promote the job's canaries", "job", "promote-deployment",
@@ -160,9 +175,11 @@ ACTIONS: tuple[Action, ...] = (
     _change("fail", "", "fail the deployment", "deployment", "fail-deployment", "deployment fail {deployment}",
             "Fail the deployment of job {job}?"),
     _change("pause_rollout", "", "pause the deployment", "deployment", "pause-deployment",
-            "deployment pause {deployment}"),
+            "deployment pause {deployment}",
+            "Pause the deployment of job {job}?"),
     _change("resume_rollout", "", "resume the deployment", "deployment", "pause-deployment",
-            "deployment resume {deployment}"),
+            "deployment resume {deployment}",
+            "Resume the deployment of job {job}?"),
     _change("back_up_volume", "", "back up the volume", "host_volume", "host-volume-create", ""),
     _change("restore_volume", "", "restore the volume", "host_volume", "host-volume-restore", ""),
     _change("move_volume", "", "move the volume to another node", "host_volume", "host-volume-move", ""),
@@ -192,7 +209,7 @@ def bindings_of(where: str) -> list[BindingType]:
 #: what is typed right after these must reach the prompt, and must not count as further actions.
 TAKE_TEXT = ("search", "prompt")
 #: changes whose command depends on what the user enters (tui/changes.py).
-WITH_INPUT = ("scale", "revert", "dispatch")
+WITH_INPUT = ("scale", "revert", "dispatch", "silence_for")
 
 
 def call_of(action: Action) -> str:
@@ -208,6 +225,7 @@ _OF_THE_APP = frozenset(
     {
         "page",
         "pages",
+        "commands",
         "details",
         "namespace",
         "region",

@@ -6,7 +6,7 @@ import asyncio
 import shlex
 import threading
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import tzinfo
@@ -19,7 +19,11 @@ from textual.events import Event, Key, Paste
 from textual.reactive import Reactive
 
 from daemon.api.views import ViewFrame, ViewSpec
+from daemon.cli.registry import TABLE
 from daemon.cli.settings import Settings
+from daemon.cli.text import clean
+from daemon.model.errors import EncampError
+from tui import run_page
 from tui.actions import ACTIONS
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, keys_of
@@ -34,6 +38,7 @@ from tui.output import Pane
 from tui.overview import OverviewPage
 from tui.page import Page
 from tui.pages import LISTS, list_page, page_of
+from tui.runs import Runs
 from tui.switching import choose_namespace, choose_region, choose_server, use_context
 from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
 from tui.usage import ROUND_S, Meter
@@ -48,6 +53,7 @@ _TRENDS = {"servers": "alive", "nodes": "ready", "jobs": "healthy", "allocs": "r
 PAGES = tuple(action.id.split("'")[1] for action in ACTIONS if action.id.startswith("page("))
 #: short names for the prompt.
 _ALIASES = {"vars": "variables", "ns": "namespaces", "allocations": "allocs", "ctx": "context"}
+ALERTS_S = 10.0
 #: seconds for which the rows on the screen must stay before they are measured.
 _REST_S = 0.15
 
@@ -62,12 +68,19 @@ def _new_page(name: str) -> Page:
     """Other pages than the first are imported when they are opened, so that the first one is drawn sooner."""
     if name == "overview":
         return OverviewPage()
+    if name == "cluster":
+        status = Pane("Status", command=("cluster", "status"), again="always", every_s=30.0, is_prose=True)
+        return Page("Cluster status", [status])
     if name in LISTS:
         return list_page(name)
     from tui import events, listings, servers, topology
 
     others = {"topology": topology.TopologyPage, "servers": servers.ServersPage, "events": events.EventsPage}
     return (others.get(name) or listings.LISTINGS[name])()
+
+
+def _is_subcommand(first: str, rest: list[str]) -> bool:
+    return bool(rest) and any(entry.path == f"{first} {rest[0]}" for entry in TABLE)
 
 
 class Tui(ObjectActions):
@@ -100,8 +113,13 @@ class Tui(ObjectActions):
         #: why there is no connection; "" while there is one.
         self.lost = ""
         self.is_paused = False
-        #: the jobs whose allocations this program is restarting.
-        self.restarting: list[str] = []
+        self.runs = Runs()
+        #: how often the user has chosen another server, region or context.
+        self.switches = 0
+        self._quit_question: Confirm | None = None
+        #: how many there are of each severity; None: the servers do not say.
+        self.alerts: Mapping[str, int] | None = {}
+        self._is_counting = False
         self.trends: dict[str, list[int]] = {}
         self._first = first
         self._received_at = time.monotonic()
@@ -130,6 +148,7 @@ class Tui(ObjectActions):
         self.push_screen(_main_page(self._first))
         self.stream.start()
         self.set_interval(1.0, self._tick)
+        self.set_interval(ALERTS_S, self._count_alerts_soon)
         self.set_interval(TREND_S, self._note_trends)
         self.set_interval(ROUND_S, lambda: self.run_worker(self._measure(again=True), group="usage"))
 
@@ -198,7 +217,10 @@ class Tui(ObjectActions):
         if self.is_paused:
             return
         self._received_at = time.monotonic()
+        is_first = self.frame is None
         self.frame = frame
+        if is_first:
+            self._count_alerts_soon()
         self.read_only = self._read_only_flag or frame.read_only
         if self.page is not None and self.page.is_open:
             self.page.on_frame(frame)
@@ -219,6 +241,25 @@ class Tui(ObjectActions):
             points = self._points.setdefault(table, deque(maxlen=TREND_MAX))
             points.append(counts_of(self.frame, table).get(busy, 0))
             self.trends[table] = list(points)
+
+    def _count_alerts_soon(self) -> None:
+        if self.frame is not None and not (self._is_counting or self.lost or self.is_paused):
+            self._is_counting = True
+            self.run_worker(self._count_alerts, group="alerts")  # type: ignore[arg-type]
+
+    async def _count_alerts(self) -> None:
+        from daemon.api.alerts import ALERT_LIST
+        from daemon.cli.views.alerts import severity
+
+        try:
+            pages = await self.meter.runner.pages(ALERT_LIST, "*")
+            self.alerts = Counter(severity(alert) for page in pages for alert in page.alerts)
+        except EncampError:
+            self.alerts = None
+        finally:
+            self._is_counting = False
+        if self.page is not None:
+            self.page.draw()
 
     # ---- usage ----
 
@@ -274,7 +315,9 @@ class Tui(ObjectActions):
     def switch_to(self, settings: Settings, *, same_cluster: bool = False) -> None:
         """Connect with these settings, and discard the data of the previous connection."""
         self.stream.reconnect(settings, same_cluster=same_cluster)
+        self.switches += 1
         self.meter.forget()
+        self.alerts = {}
         self.namespace = settings.namespace or "*"
         self.frame, self.lost, self.is_paused, self.trends, self._points = None, "", False, {}, {}
         self.action_page("overview")
@@ -300,7 +343,9 @@ class Tui(ObjectActions):
             choose_server(self)
         elif first == "context" and len(rest) == 1 and rest != ["list"]:
             use_context(self, rest[0])
-        elif first in PAGES:
+        elif (first, *rest) == ("cluster", "status"):
+            self.action_page(first)
+        elif first in PAGES and not _is_subcommand(first, rest):
             self.action_page(first, " ".join(rest))
         elif first in ("q", "quit"):
             self.quit()
@@ -311,7 +356,7 @@ class Tui(ObjectActions):
         elif first and self.read_only:
             self.toast("read only: `:` opens pages here, and runs no commands", is_error=True)
         elif first:
-            self.push_screen(Page(line, [Pane(line, command=(first, *rest), again="never")]))
+            run_page.start(self, (first, *rest))
 
     # ---- actions on the whole ----
 
@@ -328,15 +373,17 @@ class Tui(ObjectActions):
         self.quit()
 
     def quit(self) -> None:
-        """End the program. Ask first if that would interrupt a restart; asked twice, it ends."""
-        if not self.restarting or isinstance(self.screen, Confirm):
+        """End the program. Ask first if that would interrupt a command; asked twice, it ends."""
+        if not self.runs.unfinished or self.screen is self._quit_question:
             self.exit()
             return
-        self.confirm(
-            f"Job {', '.join(self.restarting)} is being restarted. If you quit, its remaining allocations are not "
-            "restarted. Quit?",
-            lambda yes: self.exit() if yes else None,
-        )
+        names = clean("; ".join(self.runs.unfinished))[:300]
+        self._quit_question = Confirm(f"Still running: {names}. Quitting may leave that half done. Quit?")
+        self.push_screen(self._quit_question, lambda yes: self.exit() if yes else None)
+
+    def action_commands(self) -> None:
+        """The commands that have run, or still do."""
+        run_page.choose(self)
 
     def action_help(self) -> None:
         """All keys."""

@@ -55,10 +55,16 @@ def run(app: Host, action: Action, targets: Sequence[Target], done: Callable[[],
 
     async def work() -> None:
         output = ""
+        switches = app.switches
         for number, target in enumerate(targets):
             try:
+                if app.switches != switches:
+                    raise InvalidInput(
+                        "the others were left out, because you have switched to another cluster"
+                    )
                 argv = [arg.format(**target) for arg in action.command]
-                output = await _output(app, argv, target.get("namespace", ""))
+                with app.runs.action(action.label):
+                    output = await _output(app, argv, target.get("namespace", ""))
             except EncampError as error:
                 before = f"{number} of {len(targets)} are done, then: " if len(targets) > 1 else ""
                 app.toast(f"{before}{error}", is_error=True)
@@ -81,14 +87,9 @@ async def _output(app: Host, argv: Sequence[str], namespace: str) -> str:
         return await app.runner.read(argv, namespace)
     # it takes minutes, and a thread could not be ended when the user quits
     app.toast(f"restarting {argv[-1]}, one allocation at a time")
-    app.restarting.append(argv[-1])
-    last = ""
-    try:
-        async for lines in app.runner.follow(argv, namespace, check=True):
-            last = lines[-1]
-    finally:
-        app.restarting.remove(argv[-1])
-    return last
+    restart = app.runs.add(argv, namespace)
+    await restart.execute(app.runner)
+    return "\n".join(restart.lines)
 
 
 def _last_line(output: str, label: str) -> str:
@@ -103,7 +104,9 @@ async def run_with_input(app: Host, action: Action, target: Target) -> None:
     try:
         prepared = await _PREPARE[action.id](app, target)
         if prepared is not None and await app.push_screen_wait(Confirm(prepared[0])):
-            app.toast(_last_line(await app.runner.read(prepared[1], target["namespace"]), action.label))
+            with app.runs.action(action.label):
+                output = await app.runner.read(prepared[1], target.get("namespace", ""))
+            app.toast(_last_line(output, action.label))
     except EncampError as error:
         app.toast(str(error), is_error=True)
 
@@ -176,8 +179,21 @@ async def _dispatch(app: Host, target: Target) -> Prepared:
     return question, ("job", "dispatch", "-detach", *meta, "--", job.id, *files)
 
 
+async def _silence(app: Host, target: Target) -> Prepared:
+    alert = clean(target["alert"])
+    typed = await app.push_screen_wait(
+        Ask(f"Silence {alert}", "A duration, then the reason", "8h ", select=False)
+    )
+    if not typed:
+        return None
+    duration, _, reason = typed.partition(" ")
+    command = ("alerts", "silence", "-for", duration, "-m", reason, "--", target["alert"])
+    return f"Silence {alert} for {clean(duration)}?", command
+
+
 _PREPARE: dict[str, Callable[[Host, Target], Awaitable[Prepared]]] = {
     "scale": _scale,
+    "silence_for": _silence,
     "revert": _revert,
     "dispatch": _dispatch,
 }

@@ -37,6 +37,7 @@ A = TypeVar("A")
 LINE_BYTES_MAX = 1 << 20
 #: commands that run at the same time.
 THREADS = 3
+_CLOSE_S = 0.5
 _CONNECTION_VARIABLES = {
     f"{prefix}_{name}"
     for prefix in ("ENCAMP", "NOMAD")
@@ -175,8 +176,14 @@ class Runner:
             held[1].close()
 
     def close(self) -> None:
-        """Wait for the commands that are running, and close all connections."""
-        self._threads.shutdown(cancel_futures=True)
+        """Close all connections. If an agent does not respond, a thread goes on waiting for it."""
+        self._threads.shutdown(wait=False, cancel_futures=True)
+        closing = threading.Thread(target=self._close_when_idle, name="closing")
+        closing.start()
+        closing.join(_CLOSE_S)
+
+    def _close_when_idle(self) -> None:
+        self._threads.shutdown()
         while self._open:
             self._open.pop().close()
 
@@ -224,8 +231,8 @@ class Runner:
                     yield [line.decode(errors="replace") for line in lines]
             if rest:
                 yield [rest.decode(errors="replace")]
-            if check and await process.wait():
-                raise Failed(click.unstyle(last.decode(errors="replace")))
+            if check and (code := await process.wait()):
+                raise Failed(click.unstyle(last.decode(errors="replace")), exit_code=code)
         finally:
             if process.returncode is None:
                 # `terminate` would reap a process that has just ended, and asyncio would log that it is missing

@@ -9,7 +9,7 @@ from datetime import datetime, tzinfo
 from rich.text import Text
 
 from daemon.api.views import ViewFrame
-from daemon.cli.text import clean, span
+from daemon.cli.text import clean, many, span
 from daemon.model.enums import JobHealth
 from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
@@ -30,8 +30,9 @@ def head(
     read_only: bool,
     context: str,
     namespace: str,
+    alerts: Mapping[str, int] | None,
 ) -> Text:
-    """The first line: context, region, namespace, leader, and how old the data is."""
+    """The first line: context, alerts, region, namespace, leader, and how old the data is."""
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(" encamp ", "bold reverse cyan")
     if context not in ("", "none"):
@@ -41,6 +42,12 @@ def head(
         return text
     if lost:
         return text.append(f"  {frame.region}", "bold").append(f"  {span(age_s)} old: {lost}", "bold yellow")
+    if alerts is None:
+        text.append("  alerts ?", "dim")
+    elif count := alerts.get("critical", 0) + alerts.get("warning", 0):
+        text.append(
+            f" {many(count, 'alert')} ", f"bold reverse {'red' if alerts.get('critical') else 'yellow'}"
+        )
     text.append("  region ", "dim").append(frame.region, "bold")
     text.append("  namespace ", "dim").append("all" if namespace == "*" else clean(namespace), "bold")
     text.append("  leader ", "dim")

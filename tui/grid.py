@@ -49,7 +49,7 @@ class Grid(ScrollView, can_focus=True):
             super().__init__()
             self.start = start
 
-    def __init__(self, columns: Sequence[Column], **settings: Any) -> None:
+    def __init__(self, columns: Sequence[Column], *, stays_on_top: bool = False, **settings: Any) -> None:
         super().__init__(**settings)
         self.columns = tuple(columns)
         self.rows: Sequence[Row] = []
@@ -57,7 +57,7 @@ class Grid(ScrollView, can_focus=True):
         #: how many rows there are, loaded or not.
         self.count = 0
         self.cursor = 0
-        self._stays_on_top = False
+        self._stays_on_top = stays_on_top
         #: what tells the row under the cursor from all others.
         self._identity = ("", "")
         #: the column by which the rows are sorted, and whether from high to low.

@@ -16,7 +16,13 @@ from tui.layout import paragraphs_in_columns
 from tui.output import Pane
 from tui.page import Page
 
-_PLACES = {"grid": "Tables and text", "lines": "In text", "logs": "In logs", "map": "In the topology"}
+_PLACES = {
+    "grid": "Tables and text",
+    "lines": "In text",
+    "logs": "In logs",
+    "map": "In the topology",
+    "command": "In a command",
+}
 _NOTES = (
     "Dangerous actions ask first. `m` lists all actions on the selected object.",
     "`:` takes a page and a search, as in `:jobs web`, or any command.",

@@ -13,6 +13,7 @@ from daemon.api.views import ViewFrame
 from daemon.cli.settings import Settings
 from tui.commands import Runner
 from tui.keyboard import Keyboard
+from tui.runs import Runs
 from tui.usage import Meter
 from tui.view_stream import ViewStream
 
@@ -34,7 +35,9 @@ class Host(Protocol):
     lost: str
     is_paused: bool
     read_only: bool
-    restarting: list[str]
+    runs: Runs
+    switches: int
+    alerts: Mapping[str, int] | None
 
     @property
     def index(self) -> int: ...

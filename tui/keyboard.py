@@ -41,6 +41,8 @@ class Keyboard:
         """Queue an event from the terminal. False for one that this queue has released."""
         if event is self._released:
             return False
+        if isinstance(event, Key) and event.key == "ctrl+c":
+            self._waiting.clear()
         if len(self._waiting) < WAITING_MAX:
             self._waiting.append(event)
         if not self._is_delivering:

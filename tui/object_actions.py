@@ -25,6 +25,8 @@ _NEEDED = {
     "start_job": ("status", ("stopped",)),
     "undrain": ("status", ("draining",)),
     "eligible": ("status", ("ineligible", "quarantined", "down", "disconnected")),
+    "launch": ("type", ("batch", "sysbatch")),
+    "promote_job": ("type", ("service", "system")),
     "dispatch": ("type", ("batch", "sysbatch")),
 }
 
@@ -122,6 +124,11 @@ class ObjectActions(App[None]):
         """Why the job does not run."""
         target = self.page.target if self.page is not None else {}
         self.push_screen(text_page("why", target, "job", "why", target["job"], is_prose=True))
+
+    def action_failures(self) -> None:
+        """The failure history of the job."""
+        target = self.page.target if self.page is not None else {}
+        self.push_screen(text_page("failures", target, "job", "failures", "--", target["job"]))
 
     def action_tasks(self) -> None:
         """The tasks of the allocation."""

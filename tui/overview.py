@@ -43,6 +43,10 @@ class OverviewPage(Page):
             "Overview", [Pane("Jobs", "jobs", {"sort": "missing", "reverse": True, "busiest": BUSIEST})]
         )
 
+    def body(self) -> Grid:
+        """The problems are at the top, so the list must not scroll away with the job that came first."""
+        return Grid(TABLES["jobs"], stays_on_top=True)
+
     def compose_main(self) -> ComposeResult:
         """Panels around the table of jobs."""
         with Horizontal(id="top"):

@@ -223,7 +223,7 @@ class PageView(Screen[None]):
         pages = [each for each in app.screen_stack if isinstance(each, PageView)]
         texts = {
             "head": draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only,
-                              context=context, namespace=app.namespace),
+                              context=context, namespace=app.namespace, alerts=app.alerts),
             "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else ""),
             "main": draw.crumbs(self.titles(pages), self._note, self.spec.search, inverted=self.spec.invert),
             "tabs": draw.tabs([pane.title for pane in self.panes], self.active, self.main_width - 4),

@@ -154,6 +154,6 @@ class ViewStream:
         self._poke()
         self._is_over = True
         if self._thread.is_alive():
-            self._thread.join(3.0)
+            self._thread.join(1.0)
         os.close(self._wake)
         os.close(self._waker)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from contrib.pictures.answers import Answers
 from contrib.pictures.texts import SOURCE, WHY, status_of
+from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
 from daemon.api.jobs import JOB_GET, JOB_SOURCE
@@ -20,6 +21,7 @@ from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.cli.text import Report, paint, render
+from daemon.model.alert import Alert
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
@@ -326,6 +328,11 @@ class StageRunner:
         return {
             SERVER_MEMBERS.name: _servers(),
             REGION_LIST.name: REGION_LIST.response(regions=regions),
+            ALERT_LIST.name: ALERT_LIST.response(
+                alerts=(
+                    Alert(id="job/default/checkout", summary="job checkout is restarting", job_id="checkout"),
+                )
+            ),
             JOB_GET.name: JOB_GET.response(job=self.job),
             JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),

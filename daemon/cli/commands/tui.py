@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import threading
 
 import click
 
@@ -45,4 +46,9 @@ def tui(context: click.Context, read_only: bool) -> None:
     app = Tui(settings, read_only=read_only)
     app.run()
     # Textual prints the traceback of a crash and returns normally
-    context.exit(app.return_code or 0)
+    code = app.return_code or 0
+    if any(thread.name == "closing" for thread in threading.enumerate()):
+        # Python would wait for the calls to an agent that does not respond
+        sys.stdout.flush()
+        os._exit(code)
+    context.exit(code)

@@ -34,7 +34,11 @@ class RecentEvents:
                 status = node_status(node)
                 self._note(changes, "", status, f"node {node.name} is {status}")
         for _, job in changes.jobs:
-            if job is not None and job.modify_index == job.job_modify_index == changes.index:
+            if (
+                job is not None
+                and not job.parent_id
+                and job.modify_index == job.job_modify_index == changes.index
+            ):
                 what = "was stopped" if job.stop else f"was submitted as version {job.version}"
                 self._note(
                     changes, job.namespace, "stopped" if job.stop else "pending", f"job {job.id} {what}"

@@ -66,9 +66,17 @@ class Table(NamedTuple):
 
 def _jobs(state: State, spec: ViewSpec, is_shown: Shown, indexes: Indexes, now_ns: int) -> Rows:
     found = [each for each in state.jobs_from(("", ""), children=True) if is_shown(each[0][0])]
+    count = 0
     for _, job, _ in found:
-        yield _job(job, indexes.health.of(job), state)
-    return len(found)
+        health = indexes.health.of(job)
+        # its parent stands for a launch that is well, unless the user looks for it
+        is_folded = bool(job.parent_id) and not (spec.search or health.severity.is_problem)
+        if is_folded and state.job(job.namespace, job.parent_id) is not None:
+            yield None
+        else:
+            count += 1
+            yield _job(job, health, state)
+    return count
 
 
 def _job(job: Job, found: Assessment, state: State) -> Row:

@@ -225,7 +225,7 @@ async def test_quitting_during_a_restart_asks_first(monkeypatch):
         await slowly(hands, "ctrl+r", "y")
         for quitting in ("q", "ctrl+c"):
             await slowly(hands, quitting)
-            assert "billing is being restarted" in seen(hands.app)
+            assert "Still running: job restart -- billing" in seen(hands.app)
             await slowly(hands, "n")
         assert not exits
         await slowly(hands, "q", "y")

@@ -25,6 +25,7 @@ from tui.grid import Grid
 from tui.lines import Lines
 from tui.logs import LogsPage
 from tui.page import Page
+from tui.run_page import RunPage
 from tui.topology import TopologyPage
 from tui.volume_changes import _PREPARE
 
@@ -41,7 +42,8 @@ def test_the_registry_is_sound():
         )
         assert not [key for key, count in keys.items() if count > 1]
     for action in ACTIONS:
-        owner = {"grid": Grid, "lines": Lines, "logs": LogsPage, "map": TopologyPage}.get(action.where, Page)
+        owners = {"grid": Grid, "lines": Lines, "logs": LogsPage, "map": TopologyPage, "command": RunPage}
+        owner = owners.get(action.where, Page)
         if action.where:
             assert hasattr(owner, f"action_{action.id}"), action.id
         elif action.needs == "host_volume":

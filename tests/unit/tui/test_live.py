@@ -75,7 +75,7 @@ async def watching(kit, token=""):
 async def test_an_alert_is_silenced_and_leads_to_its_job(kit):
     await kit.run_and_settle(make_job("web"))
     async with watching(kit) as live:
-        await live.shows("leader first")
+        await live.shows("leader first", " 1 alert ")
         await live.press("colon", *"alerts", "enter")
         await live.shows("critical", "job web is blocked")
         await live.press("m")

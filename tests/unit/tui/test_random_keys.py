@@ -11,6 +11,7 @@ from textual.events import Key, Paste
 from textual.keys import _character_to_key, key_to_character
 
 from contrib.pictures.stage import StageRunner
+from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
 from tests.support.banks import bank, sample
 from tests.support.tuikit import stage
 from tui.actions import ACTIONS
@@ -36,7 +37,18 @@ KEYS = [
 KEYS += [*"KKDDPSSBBIyyyn0123456789v", "ctrl+r", "ctrl+p", "backspace", "f2", "f3", "f4", "f6", "f7"]
 KEYS += 6 * ["enter", "escape", "down"]
 PASTES = ("y", "yes\n", "Ky", "Dy\r", "[/bold] [red", "\x1b[2J\x07", "(((", "'", "界" * 300, "", "3")
-DANGEROUS = {"stop", "restart", "scale", "revert", "dispatch", "promote", "fail"}
+#: the second word of a command that changes something -> a part of its question.
+CHANGES = {
+    **{
+        verb: verb
+        for verb in "stop restart scale revert dispatch promote fail start pause resume silence".split()
+    },
+    "eval": "evaluate",
+    "eligibility": "eligible",
+    "unsilence": "silence",
+    "periodic": "launch",
+    "drain": "node",
+}
 
 
 def key(name):
@@ -67,8 +79,8 @@ class Witness:
 
     def _watching(self, method):
         def run(runner, words, *more, **options):
-            verb = "migrate" if "drain" in words and "-enable" in words else words[1] if words[1:] else ""
-            if verb in DANGEROUS or verb == "migrate":
+            verb = CHANGES.get(words[1]) if words[1:] else None
+            if verb and "-monitor" not in words:
                 self.dangerous += 1
                 # one question may stand for several marked rows
                 asked = [each for each in self.confirmed if verb in each or "for each of" in each]
@@ -129,6 +141,49 @@ async def test_random_input(name, seed, monkeypatch, tmp_path):
         if name != "editor":
             await start_again()
             await _types_in_order(app, chance)
+
+
+class Outages:
+    """Lets the agent come and go. While it is away, calls fail at once or after their timeout."""
+
+    def __init__(self, monkeypatch, chance):
+        self._chance = chance
+        self._is_away = False
+        for name in ("report", "ask"):
+            monkeypatch.setattr(StageRunner, name, self._unreliable(getattr(StageRunner, name)))
+
+    def _unreliable(self, method):
+        async def call(*arguments, **fields):
+            await asyncio.sleep(self._chance.choice([0, 0, 0.2, 3]))
+            if self._is_away:
+                raise self._chance.choice([Unavailable, DeadlineExceeded, NotLeader])("the agent is away")
+            return await method(*arguments, **fields)
+
+        return call
+
+    def toggle(self, app):
+        self._is_away = app.stream.is_lost = not self._is_away
+        if self._is_away:
+            app.on_lost("the agent is away")
+        else:
+            app.stream.send()
+
+
+@pytest.mark.parametrize("seed", bank([0], range(1, 41)))
+async def test_random_keys_while_the_agent_comes_and_goes(seed, monkeypatch, tmp_path):
+    """The long run has 20,000 keys."""
+    chance, witness = random.Random(seed), Witness(monkeypatch)
+    outages = Outages(monkeypatch, chance)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(Tui, "exit", lambda self, *more, **options: None)
+    async with stage(first=PAGES[seed % len(PAGES)], nodes=2) as hands:
+        while len(witness.handled) < (500 if seed else 30):
+            if chance.random() < 0.2:
+                outages.toggle(hands.app)
+            await burst(hands.app, [key(each) for each in chance.choices([*KEYS, *"Wimmmy"], k=8)])
+            assert hands.app._exception is None
+    assert not witness.unconfirmed
 
 
 async def _types_in_order(app, chance):
