@@ -1,30 +1,19 @@
-"""Small wheels, and Python environments that have the libraries of this one."""
+"""A clean copy of the checkout to build from: setuptools would reuse stale files of an earlier build."""
 
-import sysconfig
-import venv
-import zipfile
+import shutil
+import subprocess
+from pathlib import Path
 
-
-def wheel(folder, name, version, files, *, requires=(), plugin=""):
-    """`plugin`: the name of an entry point for the module `name`."""
-    info = f"{name}-{version}.dist-info"
-    needs = "".join(f"Requires-Dist: {each}\n" for each in requires)
-    files = files | {
-        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{needs}",
-        f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
-        f"{info}/entry_points.txt": f"[encamp.plugins]\n{plugin} = {name}\n" if plugin else "",
-    }
-    files[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in files)
-    folder.mkdir(exist_ok=True)
-    path = folder / f"{name}-{version}-py3-none-any.whl"
-    with zipfile.ZipFile(path, "w") as archive:
-        for inner, text in files.items():
-            archive.writestr(inner, text)
-    return path
+from tests import ROOT
 
 
-def environment(home):
-    """Returns its Python."""
-    venv.create(home, symlinks=True)
-    (next(home.glob("lib/*/site-packages")) / "outer.pth").write_text(sysconfig.get_path("purelib"))
-    return str(home / "bin/python")
+def copy_checkout(target: Path) -> Path:
+    """Copy all files that git does not ignore, with their uncommitted changes."""
+    listed = subprocess.check_output(
+        ["git", "ls-files", "-z", "-co", "--exclude-standard"], cwd=ROOT, text=True
+    )
+    for name in filter(None, listed.split("\0")):
+        if (ROOT / name).exists():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name, follow_symlinks=False)
+    return target

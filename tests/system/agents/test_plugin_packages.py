@@ -10,7 +10,7 @@ import pytest
 from daemon.cli.installer import packages
 from plugins.damage import damage
 from tests.support.harness import wait_for
-from tests.support.wheels import environment, wheel
+from tests.support.small_wheels import environment, wheel
 
 DRIVER = """
 import os, sqlite3, time, msgspec
