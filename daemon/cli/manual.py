@@ -100,10 +100,11 @@ def topic_for(words: str, found: Mapping[str, str]) -> str | None:
 def search(words: str, found: Mapping[str, str]) -> list[Hit]:
     """The best sections first: those that have the words in a heading, in one line, or often for their length."""
     wanted, scored = set(_stems(words)), []
+    compounds = re.findall(r"\w+-\w+", words.lower())
     for topic, page in found.items() if wanted else ():
         for part in re.split(r"^(?=##+ )", _LINK.sub(r"\1", _COMMENT.sub("", page)), flags=re.MULTILINE):
             if (
-                not all(each in part.lower() for each in wanted)
+                not all(each in part.lower() for each in (*wanted, *compounds))
                 or not wanted <= (counts := Counter(_stems(part))).keys()
             ):
                 continue

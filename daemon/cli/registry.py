@@ -38,6 +38,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("cluster", "", "Set up a cluster, add machines and users, and check its health."),
     Entry("cluster init", "cluster_setup:init", "Make this machine the first server of a secure cluster."),
     Entry("cluster join", "cluster_setup:join", "Add this machine to a cluster, with a join token."),
+    Entry("cluster remove", "cluster_remove:remove", "Retire a machine, running or dead."),
     Entry("cluster set-address", "cluster_address:set_address", "Follow the new address of a server."),
     Entry("cluster token", "cluster_access:token", "Create, list or revoke join tokens."),
     Entry("cluster invite", "cluster_access:invite", "Give a user access over HTTPS."),
@@ -350,6 +351,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("help", "help:help_", "Show a page of the manual, or the help of a command."),
     Entry("explain", "explain:explain", "Explain a key, variable, attribute or function."),
     Entry("example", "example:example", "Write an example: a job file, alerting rules, a plugin."),
+    Entry("uninstall", "uninstall:uninstall", "Remove encamp from this machine."),
     Entry("version", "version:version", "Print the version."),
     Entry("completion", "completion:completion", "Print the completion script for a shell."),
 )
@@ -385,6 +387,7 @@ MISSING = {
     "scaling": "`encamp job inspect` shows the scaling blocks, and `encamp job scaling-events` their history",
     "alloc pause": "send SIGSTOP and SIGCONT with `encamp alloc signal`",
     "eval delete": "encamp cancels redundant evaluations by itself; `encamp system gc` removes finished ones",
+    "node purge": "`encamp cluster remove NAME` retires a machine",
     "node config": "change `client.servers` in the agent's configuration",
     "operator client-state": "`encamp node status -verbose -self` shows the node and its allocations",
     "operator snapshot state": "`encamp operator snapshot inspect` summarizes a snapshot",

@@ -37,6 +37,8 @@ def pick(typed: str, found: Sequence[T], columns: Mapping[str, str], noun: str, 
         rows = render(table(list(columns), cells[:_SHOWN]))
         more = [f"... and {len(found) - _SHOWN} more"] if len(found) > _SHOWN else []
         listed = "\n".join([*rows, *more])
+        if not any(row[0].startswith(typed) for row in cells):
+            raise InvalidInput(f'{len(found)} {noun}s are named "{typed}"; give the id:\n{listed}')
         raise InvalidInput(f'"{typed}" is the prefix of {len(found)} {noun}s; use a longer prefix:\n{listed}')
     return found[0]
 

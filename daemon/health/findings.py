@@ -88,7 +88,7 @@ def _quorum(facts: Facts) -> Found:
             yield (
                 "warning",
                 f"the server {each.name} {what}",
-                f"See {AGENT_LOG}. If it is gone for good, run `encamp operator raft remove-peer {each.id[:8]}`, and "
+                f"See {AGENT_LOG}. If it is gone for good, run `encamp cluster remove {each.id[:8]}`, and "
                 f"add another.",
             )
         elif not each.voter:
@@ -146,7 +146,7 @@ def _lost_nodes(facts: Facts) -> Found:
         yield (
             "note",
             f"down after a drain, or dismissed: {some_names(names)}",
-            "`encamp system gc` deletes their records.",
+            "`encamp cluster remove NAME` retires one for good.",
         )
 
 

@@ -5,7 +5,7 @@ A token is stored with its secret encrypted like a variable, and is found by the
 """
 
 import re
-from typing import Literal, TypeVar
+from typing import ClassVar, Literal, TypeVar
 
 from daemon.model.base import Strict, Wire
 from daemon.model.errors import InvalidInput
@@ -96,8 +96,14 @@ class AclRole(Wire, frozen=True, kw_only=True):
     modify_index: int = 0
 
 
+#: the feature level from which credentials record the tokens that have created them.
+CREATORS_SINCE = 5
+
+
 class TokenStub(Wire, frozen=True, kw_only=True):
     """A token without its secret. Its times are times of day, because they must mean the same in all regions."""
+
+    newer: ClassVar[dict[str, int]] = {"creators": CREATORS_SINCE}
 
     accessor_id: str = ""
     name: str = ""
@@ -109,6 +115,8 @@ class TokenStub(Wire, frozen=True, kw_only=True):
     create_time_ns: int = 0
     #: 0: it does not expire.
     expiration_time_ns: int = 0
+    #: the accessors of the token that has created it, of the creator of that, and so on.
+    creators: tuple[str, ...] = ()
     create_index: int = 0
     modify_index: int = 0
 

@@ -1,7 +1,7 @@
 """Join tokens: what the cluster stores about one, and the text that a new machine gets. Pure."""
 
 import hashlib
-from typing import Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
@@ -20,6 +20,8 @@ MachineRole = Literal["node", "server"]
 class JoinToken(Wire, frozen=True, kw_only=True):
     """The right to add machines."""
 
+    newer: ClassVar[dict[str, int]] = {"creators": 5}
+
     id: str
     role: MachineRole = "node"
     node_pool: str = "default"
@@ -33,6 +35,8 @@ class JoinToken(Wire, frozen=True, kw_only=True):
     #: its machines become approved ingress nodes.
     ingress: bool = False
     created_by: str = ""
+    #: as in `TokenStub`.
+    creators: tuple[str, ...] = ()
     #: the keys with which servers have used it, so that a repeated request counts once. Nodes' keys are enrolled.
     server_keys: tuple[str, ...] = ()
     create_index: int = 0

@@ -17,7 +17,13 @@ class EnrolledKey(Wire, frozen=True, kw_only=True):
     """One key. It is enrolled once and revoked once. A revoked key stays in the state, so that it cannot be enrolled
     again."""
 
-    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3, "node_pool": 3, "join_token": 4}
+    newer: ClassVar[dict[str, int]] = {
+        "read_only": 2,
+        "token_only": 3,
+        "node_pool": 3,
+        "join_token": 4,
+        "creators": 5,
+    }
 
     #: the public half: 64 hex digits.
     id: str
@@ -34,6 +40,8 @@ class EnrolledKey(Wire, frozen=True, kw_only=True):
     join_token: str = ""
     #: name of the node or the person, for people to read.
     name: str = ""
+    #: as in `TokenStub`.
+    creators: tuple[str, ...] = ()
     enrolled_at_ns: int = 0
     #: 0: the key is valid.
     revoked_at_ns: int = 0

@@ -313,3 +313,12 @@ class Node(Wire, frozen=True, kw_only=True):
             and self.drain_strategy is None
             and self.scheduling_eligibility == Eligibility.ELIGIBLE
         )
+
+
+class RemovedNode(Wire, frozen=True, kw_only=True):
+    """A node that an operator has removed for good. `server_id`: of the server in the same agent."""
+
+    id: str
+    name: str
+    server_id: str = ""
+    time_ns: int = 0

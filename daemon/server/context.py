@@ -16,6 +16,7 @@ from daemon.aio.time_slice import TimeSlice
 from daemon.api.access import Role
 from daemon.health.index import HealthIndex
 from daemon.health.job_health import Assessment
+from daemon.model.acl import CREATORS_SINCE
 from daemon.model.deployment import Deployment
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
@@ -34,6 +35,7 @@ from daemon.state.state import State
 #: the bits of a UUID that contain its variant and version, and their values in version 4.
 _FIXED = (0xC000 << 48) | (0xF000 << 64)
 _VERSION_4 = (0x8000 << 48) | (4 << 76)
+_CHAIN_END = 16
 
 
 class Proposer(Protocol):
@@ -186,6 +188,17 @@ class ServerContext:
             )
         known = self.state.keys.get(call.caller.key)
         return f"the key {known.name if known is not None else 'operator keygen'!r} ({call.caller.key[:8]})"
+
+    def creators(self, call: Call) -> tuple[str, ...]:
+        """For a new credential. Of a long chain, as from a token that replaces itself daily, both ends are kept."""
+        if self.state.feature_level < CREATORS_SINCE:
+            return ()
+        if call.bearer is None:
+            key = self.state.keys.get(call.caller.key)
+            return key.creators if key is not None else ()
+        token = self.state.acl.tokens.get(call.bearer.id)
+        chain = (call.bearer.id, *(token.creators if token is not None else ()))
+        return chain if len(chain) <= 2 * _CHAIN_END else chain[:_CHAIN_END] + chain[-_CHAIN_END:]
 
     def submitter(self, call: Call) -> str:
         """Like `who`, for a job's history; "" while an older server could not read it."""

@@ -48,6 +48,7 @@ from daemon.server.endpoints.gossip import GossipEndpoints
 from daemon.server.endpoints.joining import JoinEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
 from daemon.server.endpoints.registry import Parts, endpoints
+from daemon.server.endpoints.removal import RemovalEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
@@ -240,13 +241,15 @@ class Server:
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
         self._diagnosis = DiagnosisEndpoints(log_.server_id, self.directory, self.peers, dispatcher)
+        servers = ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool)
         dispatcher.add(
             AuditEndpoints(context, self.config.audit, self.peers, me),
             self._diagnosis,
             GossipEndpoints(self.pool, self.wan),
             JoinEndpoints(context, self.config, self.keyring, self.peers),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
-            ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
+            servers,
+            RemovalEndpoints(context, log_, self.get_leader, servers.seen),
             Recovery(log_, self.peers, record),
             *(relay, heartbeats, self.departures),
         )

@@ -37,7 +37,7 @@ from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
 from daemon.model.log_archive import JobLogs
 from daemon.model.login import BindingRule, SealedAuthMethod
-from daemon.model.node import Node
+from daemon.model.node import Node, RemovedNode
 from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.rebalance import AutoRebalance, Rebalance
 from daemon.model.rollout import Rollout
@@ -214,6 +214,7 @@ class Tables:
         self.reported = table("reported", Reported, lambda row: (row.notifier, row.alert.id), "alerts")
         self.silences = table("silences", Silence, lambda row: row.key, "alerts", _FEW)
         self.lost_nodes = table("lost_nodes", LostNode, lambda row: row.id, "alerts", _FEW)
+        self.removed_nodes = table("removed_nodes", RemovedNode, lambda row: row.id, "keys", _FEW)
         self.failing_routes = table("failing_routes", FailingRoutes, _job_key, "jobs", _FEW)
         self.uptime = table("uptime", Uptime, lambda row: "", "uptime", _FEW)
         self.ingress = table("ingress", IngressSettings, lambda row: "", "ingress", _FEW)

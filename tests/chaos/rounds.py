@@ -9,7 +9,7 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, operations
+from tests.chaos import endurance, faults, membership, operations
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "worker", "leader")
@@ -58,7 +58,7 @@ SIGNALS = {
 _EVERYTHING = "machines nodes shop restarts db notes"
 ENDURANCE = {
     **_actions(_EVERYTHING, endurance.cold_starts, endurance.boot_alone, endurance.switch_off),
-    **_actions(_EVERYTHING, endurance.hung_engine),
+    **_actions(_EVERYTHING, endurance.hung_engine, membership.shrink_and_grow, membership.replace_dead),
     **_actions(
         _EVERYTHING, endurance.power_cuts, endurance.damaged_files, endurance.new_address, endurance.overload
     ),

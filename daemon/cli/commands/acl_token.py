@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any, Literal
 
@@ -15,11 +17,12 @@ from daemon.cli import resources
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
+from daemon.cli.text import clean
 from daemon.cli.views import acl as view
 from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import NotFound
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 TokenType = Literal["client", "management"]
 
@@ -136,13 +139,72 @@ def _warn_of_missing(session: Session, policies: tuple[str, ...]) -> None:
             session.console.warn(f"there is no policy {name!r}; the token gets its rights when it is created")
 
 
-@command("delete", example="encamp acl token delete 5b7fd453-d3f7-6814-81dc-fcfe6daedea5")
+@command(
+    "delete",
+    example="encamp acl token delete 5b7fd453-d3f7-6814-81dc-fcfe6daedea5\nencamp acl token delete -cascade alice",
+)
 @click.argument("accessor")
+@option(
+    "-cascade",
+    is_flag=True,
+    help="Also revoke the tokens, join tokens and operator keys that it has created.",
+)
 @with_session
-def delete(session: Session, accessor: str) -> None:
-    """Delete a token. Its streams, such as followed logs and shells, are closed immediately."""
+def delete(session: Session, accessor: str, cascade: bool) -> None:
+    """Delete a token, and list what it has created. ACCESSOR may also be its name.
+
+    Its streams, such as followed logs and shells, are closed immediately. -cascade also works after the deletion.
+    """
+    from daemon.cli.token_descendants import descendants
+
+    accessor, own = _accessor_of(session, accessor), _own_accessor(session)
+    # first, so that it creates nothing more; but the command needs its own token to the end
+    if accessor != own:
+        try:
+            _delete(session, accessor)
+        except NotFound:
+            if not (cascade and any(descendants(session, accessor))):
+                raise
+    left = []
+    for each in descendants(session, accessor):
+        if cascade and each.revoke is not None and each.id != own:
+            session.call(each.revoke, id=each.id)
+            session.console.line(clean(f"Revoked {each.text}."))
+        else:
+            left.append(clean(f"  - {each.text}{', which you are using' if own and each.id == own else ''}"))
+    if accessor == own:
+        _delete(session, accessor)
+    if left:
+        advice = ["`encamp cluster remove NAME` removes a machine."]
+        if not cascade:
+            advice.insert(0, f"`encamp acl token delete -cascade {accessor}` revokes the tokens and keys.")
+        session.console.warn("\n".join(["that token has created these, which keep working:", *left, *advice]))
+
+
+def _delete(session: Session, accessor: str) -> None:
     session.call(api.TOKEN_DELETE, id=accessor)
     session.console.line(f"Deleted the token {accessor}.")
+
+
+def _accessor_of(session: Session, typed: str) -> str:
+    """Raises: InvalidInput, NotFound."""
+    if re.fullmatch(r"[0-9a-f-]{36}", typed):
+        return typed
+    tokens = (token for page in session.pages(api.TOKEN_LIST) for token in page.tokens)
+    found = [token.accessor_id for token in tokens if typed and typed in (token.name, token.accessor_id)]
+    if len(found) > 1:
+        raise InvalidInput(f"several tokens have that name; delete each by its accessor: {', '.join(found)}")
+    if not found:
+        raise NotFound(
+            "ACL token not found: no token has this accessor or name; `encamp acl token list` lists them"
+        )
+    return found[0]
+
+
+def _own_accessor(session: Session) -> str:
+    with suppress(PermissionDenied, NotFound):
+        return session.call(api.TOKEN_SELF).token.accessor_id if session.settings.token else ""
+    return ""
 
 
 @command("info", example="encamp acl token info 5b7fd453-d3f7-6814-81dc-fcfe6daedea5")

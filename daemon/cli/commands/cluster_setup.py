@@ -168,6 +168,8 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
         if (config := configure.existing(machine)) is None:
             config = _prepare(console, machine, choices, joiner)
             _first_start(machine, config, joiner)
+        elif (refusal := node_config(config, Path(config.data_dir)).state_path / "refused").exists():
+            raise Conflict(refusal.read_text())
         elif _must_enrol_again(machine, config, joiner):
             if (pool := joiner.offer().node_pool) != config.client.node_pool:
                 raise Conflict(
@@ -238,7 +240,7 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
             "-server-only needs a token of `encamp cluster token -role server`; this one is for nodes"
         )
     if is_server and any(each.listeners and each.server.name == name for each in offer.servers):
-        console.warn(f"another server is also named {name}; change `name` in {machine.config_file}")
+        console.warn(f'another server is also named {name}; add `name = "OTHER"` to {machine.config_file}')
     given = {
         "region": offer.region,
         "datacenter": offer.datacenter,

@@ -7,9 +7,11 @@ drop-ins (`systemctl edit encamp`); a unit that encamp has not written is left a
 from __future__ import annotations
 
 import os
+import shutil
 import stat
 import subprocess
 import sys
+from contextlib import suppress
 from importlib.resources import files
 from pathlib import Path
 
@@ -231,6 +233,17 @@ def _remove(console: Console, root: Path) -> int:
             subprocess.run(
                 ["systemctl", "kill", "--kill-who=main", UNITS[2]], check=False, capture_output=True
             )
+    _delete_files(console, root)
+    if root == Path("/"):
+        _run("systemctl", "daemon-reload")
+    console.line(
+        f"Left in place: {', '.join(f'/{each}' for each in CONFIGURATION)}, and the data in /var/lib/encamp"
+    )
+    console.line("Tasks and routes may still be running; `encamp uninstall` ends them")
+    return 0
+
+
+def _delete_files(console: Console, root: Path) -> None:
     for path in (
         *(root / "etc/systemd/system" / unit for unit in UNITS),
         root / "etc/sysusers.d/encamp.conf",
@@ -240,12 +253,36 @@ def _remove(console: Console, root: Path) -> int:
         if path.exists() and _MARK in path.read_text():
             path.unlink()
             console.line(f"{path} is removed")
-    if root == Path("/"):
-        _run("systemctl", "daemon-reload")
-    console.line(
-        f"Left in place: {', '.join(f'/{each}' for each in CONFIGURATION)}, and the data in /var/lib/encamp"
-    )
-    return 0
+
+
+def disable_agent() -> None:
+    """Stop it, and keep it from starting at the next boot. No drain begins."""
+    for unit in STARTED:
+        _try_systemctl("disable", unit)
+    for unit in ("encamp-start.service", "encamp.service"):
+        _try_systemctl("stop", unit)
+
+
+def remove_units(console: Console) -> None:
+    """For a machine whose tasks have ended."""
+    uses_resolved = Path("/", _RESOLVED).exists()
+    _delete_files(console, Path("/"))
+    # without their files, they neither refuse to stop nor drain the node
+    _run("systemctl", "daemon-reload")
+    for unit in UNITS:
+        _try_systemctl("stop", unit)
+        _try_systemctl("reset-failed", unit)
+        if (file := Path("/etc/systemd/system", unit)).exists():
+            console.warn(f"{file} was not written by encamp, so it is only disabled")
+    if uses_resolved:
+        _try_systemctl("try-restart", "systemd-resolved")
+    shutil.rmtree("/run/encamp", ignore_errors=True)
+
+
+def _try_systemctl(*words: str) -> None:
+    """A role has only some of the units."""
+    with suppress(subprocess.TimeoutExpired):
+        subprocess.run(["systemctl", *words], check=False, capture_output=True, timeout=300)
 
 
 def _run(*words: str) -> None:

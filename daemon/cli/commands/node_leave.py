@@ -26,7 +26,7 @@ from daemon.model.errors import (
     PermissionDenied,
     Unavailable,
 )
-from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, Node
+from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, MARKED_AS, Node
 from daemon.node.system_state import system_state
 
 #: after the deadline, tasks still have their kill timeouts.
@@ -147,8 +147,12 @@ def _return(session: Session, node_id: str) -> int:
 
 
 def _left(node: Node) -> bool:
-    """Whether the last drain was a departure of a node that took new work before."""
-    return node.last_drain is not None and node.last_drain.meta.get(LEAVE_MARK) == "true"
+    """Whether the last drain was a departure of a node that took new work before, and no operator has acted since."""
+    drain = node.last_drain
+    if drain is None or drain.meta.get(LEAVE_MARK) != "true":
+        return False
+    later = (event for event in node.events if event.timestamp_ns > drain.updated_at_ns)
+    return not any(event.message.startswith(MARKED_AS) for event in later)
 
 
 def _get(session: Session, node_id: str) -> NodeResponse:

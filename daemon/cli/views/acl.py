@@ -25,6 +25,8 @@ def token_lines(token: Token) -> Report:
         ("Policies", "n/a" if is_management else ", ".join(token.policies)),
         ("Roles", "n/a" if is_management else ", ".join(link.name for link in token.roles)),
     ]
+    if token.creators:
+        items.append(("Created By", token.creators[0]))
     return pairs(items)
 
 

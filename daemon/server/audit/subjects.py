@@ -114,6 +114,7 @@ NAMED = {
     "Node.UpdateEligibility": "node_id | eligibility",
     "Node.UpdateDrain": "node_id | drain_spec mark_eligible",
     "Node.Evaluate": "node_id",
+    "Machine.Remove": "id",
     "Node.Deregister": "node_id",
     "NodeMeta.Apply": "id",
     "Server.Join": "| addresses wan",

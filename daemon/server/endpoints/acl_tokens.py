@@ -85,7 +85,11 @@ class TokenEndpoints(ResourceEndpoints):
             _uuid("accessor", token.accessor_id)
             _uuid("secret", token.secret_id)
             return self._written(
-                await self._tokens.create(replace(token, expiration_time_ns=self._expiry(request)))
+                await self._tokens.create(
+                    replace(
+                        token, expiration_time_ns=self._expiry(request), creators=self._context.creators(call)
+                    )
+                )
             )
         before = self._tokens.open(self._tokens.find(token.accessor_id))
         # clients send back the TTL that they have read, which is rounded to seconds

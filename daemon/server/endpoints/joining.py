@@ -76,6 +76,7 @@ class JoinEndpoints:
             max_uses=request.max_uses or int(request.role == "server"),
             ingress=request.ingress,
             created_by=context.who(call),
+            creators=context.creators(call),
         )
         changes = await context.propose(
             JoinTokenPut(time_ns=context.clock.now_ns(), wall_ns=context.clock.wall_ns(), token=token)

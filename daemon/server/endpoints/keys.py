@@ -6,6 +6,8 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, NotLeader, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
@@ -82,7 +84,7 @@ class KeyEndpoints:
         """Enrol the key of another operator."""
         servers = self._keyring.servers()
         name = checked_name(require(request.name, "a name"))
-        done = await self._enrol(_operators(request, name))
+        done = await self._enrol(replace(_operators(request, name), creators=self._context.creators(call)))
         return api.KeyAddResponse(index=done.index, servers=servers)
 
     async def _enrol(self, key: EnrolledKey) -> api.Empty:
@@ -111,16 +113,17 @@ class KeyEndpoints:
         return api.KeyRevokeResponse(index=changes.index, key=self._context.state.keys.get(key.id) or key)
 
     def _find(self, text: str) -> EnrolledKey:
-        """Find a key by the beginning of its id, or by the id of its node. Raises NotFound, InvalidInput."""
+        """Find a key by the beginning of its id, the id of its node, or its name. Raises NotFound, InvalidInput."""
         if len(text) < ID_PREFIX_MIN:
             raise InvalidInput(f"{text!r} is too short for a key: give at least {ID_PREFIX_MIN} characters")
         of_node = self._context.state.keys.of_node(text)
         found = (
             [key for key in self._keyring.all() if key.id.startswith(text)] if of_node is None else [of_node]
         )
+        found = found or [key for key in self._keyring.all() if key.name == text and not key.revoked]
         if not found:
             raise NotFound(
-                f"key not found: neither a key begins with {text!r} nor is it the id of a node with a key"
+                f"key not found: neither a key begins with {text!r} nor is it a name, or the id of a node with a key"
             )
         if len(found) > 1:
             shown = ", ".join(key.id[:12] for key in found[:5])

@@ -15,6 +15,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster.health import ALIVE, server_health
 from daemon.server.cluster.member import MemberInfo, health_of
+from daemon.server.cluster.removal import quorum_obstacle
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.state.commands.cluster import AutopilotConfigSet
@@ -51,7 +52,7 @@ class ServerEndpoints:
         try:
             servers = self._leader().autopilot.health()
         except NotLeader:
-            servers = [replace(server, healthy=server.status == ALIVE) for server in self._seen()]
+            servers = [replace(server, healthy=server.status == ALIVE) for server in self.seen()]
         said = {each.record.id: each.status.value for each in self._pool()}
         if said:
             said[self._log.server_id] = Status.ALIVE.value
@@ -69,7 +70,8 @@ class ServerEndpoints:
             servers=tuple(servers),
         )
 
-    def _seen(self) -> list[ServerHealth]:
+    def seen(self) -> list[ServerHealth]:
+        """The members, as the consensus has heard from them."""
         records = {server.id: server for server in (*self._context.state.servers(), self._me())}
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
@@ -109,14 +111,8 @@ class ServerEndpoints:
     async def remove(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:
         """Remove a server from the cluster, unless the others could not continue without it."""
         server = self._find(request.id, is_leaving=True)
-        others = [each for each in self._seen() if each.voter and each.id != server.id]
-        alive = sum(each.status == ALIVE for each in others)
-        if server.voter and alive < len(others) // 2 + 1:
-            raise Conflict(
-                f"server {server.id} was not removed: {alive} of the {len(others)} voters left would be alive, and "
-                f"{len(others) // 2 + 1} are needed; remove the dead ones first",
-                id=server.id,
-            )
+        if why := quorum_obstacle(self.seen(), server):
+            raise Conflict(f"server {server.id} was not removed: {why}", id=server.id)
         await remove_server(self._context, self._log, server.id)
         log.warning("server %s (%s) was removed by an operator", server.id, server.name)
         return api.PeerResponse(index=self._context.state.index, server=server)
@@ -149,7 +145,7 @@ class ServerEndpoints:
         meant.
         Raises: NotFound; InvalidInput, when several are meant.
         """
-        servers = self._seen()
+        servers = self.seen()
         found = [each for each in servers if named and named in (each.id, each.name)]
         found = found or [each for each in servers if len(named) >= 2 and each.id.startswith(named)]
         if len(found) > 1:

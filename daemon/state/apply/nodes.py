@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.node import MARKED_AS, AgentRestart, Node, NodeEvent, NodeQuarantine
+from daemon.model.node import MARKED_AS, AgentRestart, Node, NodeEvent, NodeQuarantine, RemovedNode
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.addresses import follow_addresses
@@ -23,6 +23,7 @@ from daemon.state.commands.nodes import NodePurge, NodeRestart, NodesRelease
 from daemon.state.scopes import Scopes
 
 EVENTS_KEPT = 10
+_REMOVED_MAX = 1000
 
 
 @applies(NodeRegister)
@@ -190,11 +191,22 @@ def apply_node_purge(draft: Draft, command: NodePurge) -> None:
     draft.remove_node(stored)
     draft.remove(draft.tables.lost_nodes, stored.id)
     key = draft.tables.keys.of_node(stored.id)
-    if key is not None and stored.lost:
+    if command.removed is not None:
+        _remember_removal(draft, command.removed)
+        if key is not None and not key.revoked:
+            draft.put_key(replace(key, revoked_at_ns=draft.time_ns))
+    elif key is not None and stored.lost:
         # a node that still runs needs its key to register again; a lost one enrols again
         draft.remove_key(key)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+def _remember_removal(draft: Draft, removed: RemovedNode) -> None:
+    rows = draft.tables.removed_nodes
+    if len(rows) >= _REMOVED_MAX:
+        draft.remove(rows, min(rows.values(), key=lambda row: (row.time_ns, row.id)).id)
+    draft.put(rows, removed)
 
 
 @applies(NodeEligibility)

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.evaluation import Evaluation
-from daemon.model.node import DrainStrategy, Node, NodeEvent, NodeQuarantine
+from daemon.model.node import DrainStrategy, Node, NodeEvent, NodeQuarantine, RemovedNode
 from daemon.state.commands.base import Command
 
 
@@ -55,9 +55,12 @@ class NodePurge(Command, frozen=True, kw_only=True):
     """Remove a node, whatever it runs."""
 
     since: ClassVar[int] = 3
+    newer: ClassVar[dict[str, int]] = {"removed": 5}
 
     node_id: str
     evaluations: tuple[Evaluation, ...] = ()
+    #: with this, its key is revoked, and it cannot register again.
+    removed: RemovedNode | None = None
 
 
 class NodeEligibility(Command, frozen=True, kw_only=True):

@@ -166,7 +166,7 @@ def test_the_page_is_true(reader: Reader) -> None:
     fourth.start()
     reader.wait_voters("server1", "server2", "server3", "server4")
     fourth.kill()
-    reader.do("Remove a server")
+    reader.do("Maintain a server")
     reader.wait_voters("server1", "server2", "server3")
     del cluster.members["server4"], cluster.servers["server4"]
     cluster.write()

@@ -74,7 +74,7 @@ def test_one_machine(machine: Booted) -> None:
     assert machine.run("sh", "-c", "stat -c %a /var/backups/encamp-*.snap").strip() == "600"
     said = follow(machine, *block("Troubleshooting", "shell trouble"))
     assert "encamp-debug-" in said and "== task" in said + machine.journal()
-    follow(machine, *block("Remove a node", "shell remove"))
+    follow(machine, *block("Take a node out of service", "shell remove"))
     assert text_of(machine, "ActiveState") == "inactive"
 
 

@@ -208,6 +208,8 @@ Node.Diagnose                       node:read                    operator reader
 Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader
+Machine.PlanRemoval                 cluster:manage               operator
+Machine.Remove                      cluster:manage               operator
 Node.LogOwners                      -                            node
 Node.FetchDisk                      -                            node
 Node.FetchVolumeFiles               -                            node

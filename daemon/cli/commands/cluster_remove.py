@@ -1,0 +1,155 @@
+"""`encamp cluster remove`: retires a machine. Each step follows from the cluster's state, so it can be repeated."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Iterator
+
+import click
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.removal import RemovalPlan
+from daemon.cli import complete, resolve
+from daemon.cli.confirm import confirm_plan
+from daemon.cli.following import drain_follow
+from daemon.cli.framework import command, option
+from daemon.cli.session import Session
+from daemon.cli.text import clean, many
+from daemon.cli.with_session import with_session
+from daemon.model.enums import JobType
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.job import Job
+from daemon.model.policies import Constraint, UpdateStrategy
+
+_CHANGE_S = 60.0
+#: for a node to learn that it must close its ports, before it is locked out.
+_INGRESS_S = 3.0
+_MESSAGE = "the machine is being removed"
+
+
+@command("remove", example="encamp cluster remove m3\nencamp cluster remove -dry-run m3")
+@click.argument("machine", shell_complete=complete.nodes)
+@option("-yes", is_flag=True, help="Do not ask for confirmation.")
+@option("-dry-run", is_flag=True, help="Show the plan, and change nothing.")
+@option("-allow-outage", is_flag=True, help="Go on although some services have no place on the other nodes.")
+@with_session
+def remove(session: Session, machine: str, yes: bool, dry_run: bool, allow_outage: bool) -> None:
+    """Retire a machine, running or dead: move its jobs and volumes, and remove its node, its key and its server.
+
+    MACHINE is its name, or the id of its node or server. The command refuses to lose the quorum or the only copy of a
+    volume. After an interruption, run it again.
+    """
+    plan = session.call(api.REMOVAL_PLAN, id=machine)
+    id_ = plan.node_id or plan.server_id
+    if not id_:
+        session.console.line(clean(f"{plan.name} has been removed already."))
+        return
+    obstacles = plan.obstacles or (() if allow_outage else tuple(_without_a_place(session, plan)))
+    if obstacles:
+        lines = [f"{plan.name} cannot be removed yet:", *(f"  - {each}" for each in obstacles)]
+        raise Conflict("\n".join(map(clean, lines)))
+    if not confirm_plan(session.console, f"Removing {plan.name}", _steps(plan), yes=yes, dry_run=dry_run):
+        return
+    if plan.node_id and not plan.is_down:
+        _drain(session, plan)
+        if not allow_outage:
+            _require_placed(session, plan)
+    plan = session.call(api.REMOVAL_PLAN, id=id_)
+    if not (plan.obstacles or plan.jobs or plan.volumes):
+        _hand_over(session, plan)
+    session.call(api.MACHINE_REMOVE, id=id_, timeout_s=_CHANGE_S)
+    session.console.lines(map(clean, _afterwards(plan)))
+
+
+def _steps(plan: RemovalPlan) -> Iterator[str]:
+    if plan.jobs:
+        yield f"move its services to other nodes, and wait for its batch jobs ({many(len(plan.jobs), 'job')})"
+    if plan.volumes:
+        yield f"move these volumes, whose jobs pause for that: {', '.join(plan.volumes)}"
+    if plan.is_ingress:
+        yield "end its routes; take its address out of your DNS records or load balancer first"
+    if plan.node_id:
+        status = "down" if plan.is_down else "up"
+        yield f"remove the node {plan.node_id[:8]}, which is {status}, and lock it out for good"
+    if plan.is_leader:
+        yield "make another server the leader"
+    if plan.server_id:
+        yield f"remove the server {plan.server_id[:8]}, which leaves {', '.join(plan.servers)}"
+
+
+def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[str]:
+    """The servers have checked the jobs that move with their volumes."""
+    for namespace, job_id in sorted(set(plan.jobs) - set(plan.jobs_with_data)):
+        job = session.call(api.JOB_GET, id=job_id, namespace=namespace).job
+        if job.type is not JobType.SERVICE or job.stop:
+            continue
+        try:
+            answer = session.call(api.JOB_PLAN, job=_elsewhere(job, plan.node_id), namespace=namespace)
+        except (Conflict, InvalidInput) as error:
+            session.console.warn(clean(f'cannot check whether the job "{job_id}" can move: {error}'))
+            continue
+        if answer.failed_tg_allocs:
+            yield (
+                f'the other nodes have no place for all of the job "{job_id}"; add a node, change or scale the job, '
+                "or use -allow-outage"
+            )
+
+
+def _elsewhere(job: Job, node_id: str) -> Job:
+    """A version that replaces its allocations on the node in one step."""
+    groups = tuple(
+        replace(group, update=UpdateStrategy(max_parallel=0), depends_on=()) for group in job.task_groups
+    )
+    away = Constraint(l_target="${node.unique.id}", operand="!=", r_target=node_id)
+    return replace(job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None)
+
+
+def _drain(session: Session, plan: RemovalPlan) -> None:
+    """Without a deadline, because that would stop what cannot move. Raises: Conflict."""
+    spec = api.DrainSpec(deadline_ns=0, move_volumes=bool(plan.volumes))
+    answer = session.call(api.NODE_DRAIN, node_id=plan.node_id, drain_spec=spec, meta={"message": _MESSAGE})
+    for warning in answer.warnings:
+        session.console.warn(warning)
+    session.console.progress([f"Draining. To call that off: encamp node drain -disable {plan.node_id}"])
+    if drain_follow.follow(session, resolve.node(session, plan.node_id)):
+        raise Conflict(clean(f"{plan.name} was not removed, because its drain has not completed"))
+
+
+def _require_placed(session: Session, plan: RemovalPlan) -> None:
+    """Each job may have had room, but not all of them together. Raises: Conflict."""
+    pages = session.pages(api.ALLOC_LIST, node=plan.node_id, namespace="*")
+    allocs = (alloc for page in pages for alloc in page.allocations)
+    moved = {(each.namespace, each.job_id) for each in allocs if each.job_type is JobType.SERVICE}
+    for namespace, job_id in sorted(moved):
+        groups = session.call(api.JOB_GET, id=job_id, namespace=namespace).summary.values()
+        if any(group.queued for group in groups):
+            why = shlex.join(["encamp", "job", "why", "-namespace", namespace, job_id])
+            raise Conflict(
+                clean(
+                    f'{plan.name} was drained, but not removed: the job "{job_id}" has found no place; see `{why}`. '
+                    f"`encamp node eligibility -enable {plan.node_id[:8]}` lets it return, and -allow-outage goes on"
+                )
+            )
+
+
+def _hand_over(session: Session, plan: RemovalPlan) -> None:
+    if plan.is_ingress:
+        session.call(api.INGRESS_APPROVE, id=plan.node_id, revoke=True)
+        if not plan.is_down:
+            time.sleep(_INGRESS_S)
+    if plan.is_leader:
+        session.call(api.RAFT_TRANSFER, id="", timeout_s=_CHANGE_S)
+
+
+def _afterwards(plan: RemovalPlan) -> Iterator[str]:
+    yield f"Removed {plan.name}."
+    if plan.is_down:
+        yield "If it ever starts again, it runs its old tasks until you run `encamp uninstall` on it."
+    else:
+        yield "Run `encamp uninstall` on it; with -purge, that also deletes its keys and old data."
+    if plan.server_id:
+        yield "The cluster key is still on its disk. Erase that, or rotate the key: `encamp help encryption`."
+        if len(plan.servers) == 2:
+            yield "With two servers, the failure of either stops all changes; add one, or remove one more."

@@ -1,0 +1,185 @@
+"""Finds the node and the server of a machine, and what stands in the way of its removal. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from daemon.api.removal import RemovalPlan
+from daemon.model.enums import JobType
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.node import Node
+from daemon.model.server import ServerHealth
+from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force, source_of
+from daemon.server.cluster.health import ALIVE
+from daemon.state.state import State
+
+#: a shorter prefix could be a mistyped name.
+_PREFIX_MIN = 8
+#: raises Conflict for a volume that no other node can take.
+TryMove = Callable[[DynamicVolume], object]
+
+
+class Machine(NamedTuple):
+    name: str
+    node: Node | None = None
+    server: ServerHealth | None = None
+
+    @property
+    def ids(self) -> list[str]:
+        return [part.id for part in (self.node, self.server) if part is not None]
+
+    @property
+    def is_down(self) -> bool:
+        return self.node.lost if self.node else self.server is not None and self.server.status != ALIVE
+
+
+def find_machine(state: State, servers: Sequence[ServerHealth], text: str) -> Machine:
+    """By its name, or by the id of its node or server. Raises: NotFound, InvalidInput."""
+
+    def is_named(name: str, *ids: str) -> bool:
+        return text == name or (len(text) >= _PREFIX_MIN and any(id_.startswith(text) for id_ in ids))
+
+    removed = [
+        row for row in state.table("removed_nodes").values() if is_named(row.name, row.id, row.server_id)
+    ]
+    unfinished = {row.server_id for row in removed}
+    found = [
+        machine
+        for machine in _machines(state, servers)
+        if is_named(machine.name, *machine.ids) or unfinished.intersection(machine.ids)
+    ]
+    if len(found) > 1:
+        listed = ", ".join(
+            f"{each.ids[0][:8]} (a {'node' if each.node else 'server'}, {'down' if each.is_down else 'up'})"
+            for each in found
+        )
+        raise InvalidInput(f"{text!r} may be {listed}; give the id, or wait if its agent has just stopped")
+    if found:
+        return found[0]
+    if removed:
+        return Machine(removed[0].name)
+    raise NotFound(
+        f"no machine is named {text[:100]!r}; see `encamp node status` and `encamp server members`"
+    )
+
+
+def _machines(state: State, servers: Sequence[ServerHealth]) -> Iterator[Machine]:
+    """The node in a server's process has that server's name, and no key of its own."""
+    nodes = {node.id: node for node in state.nodes()}
+    for server in servers:
+        own = [
+            node
+            for node in nodes.values()
+            if node.name == server.name
+            and state.keys.of_node(node.id) is None
+            and node.lost == (server.status != ALIVE)
+        ]
+        if len(own) > 1 or any(other is not server and other.name == server.name for other in servers):
+            host = server.address.removeprefix("tcp://").rpartition(":")[0].strip("[]")
+            own = [node for node in own if node.attributes.get("unique.network.ip-address") == host]
+        yield Machine(server.name, nodes.pop(own[0].id) if len(own) == 1 else None, server)
+    yield from (Machine(node.name, node) for node in nodes.values())
+
+
+def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_move: TryMove) -> RemovalPlan:
+    node, server = machine.node, machine.server
+    node_id = node.id if node else ""
+    volumes = [volume for volume in volumes_on(state, node_id) if not is_leftover(volume)]
+    live = (
+        alloc for alloc in state.allocs_by_node(node_id) if not (alloc.client_terminal or machine.is_down)
+    )
+    users = (alloc for volume in volumes for alloc, _ in state.volumes.uses(volume))
+    obstacles = [quorum_obstacle(servers, server)] if server else []
+    if node is not None:
+        obstacles += (_volume_obstacle(node, volume, try_move) for volume in volumes)
+        obstacles += _fixed_data(state, node)
+        obstacles.append(_ingress_obstacle(state, node))
+    return RemovalPlan(
+        index=state.index,
+        name=machine.name,
+        node_id=node_id,
+        server_id=server.id if server else "",
+        is_down=machine.is_down,
+        is_leader=server is not None and server.leader,
+        is_ingress=node_id in state.routes.settings.approved,
+        servers=tuple(sorted(other.name for other in servers if other is not server)),
+        jobs=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in live})),
+        jobs_with_data=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in users})),
+        volumes=tuple(sorted(volume.name for volume in volumes)),
+        obstacles=tuple(dict.fromkeys(filter(None, obstacles))),
+    )
+
+
+def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> str:
+    others = [server for server in servers if server.voter and server.id != leaving.id]
+    alive = sum(server.status == ALIVE for server in others)
+    needed = len(others) // 2 + 1
+    if not leaving.voter or alive >= needed:
+        return ""
+    if not others:
+        return "it is the only voter; add another server first, or end the cluster with `encamp uninstall`"
+    return f"{alive} of the {len(others)} other voters are alive, and {needed} are needed; remove dead ones first"
+
+
+def volumes_on(state: State, node_id: str) -> list[DynamicVolume]:
+    return [volume for volume in state.table("volumes").values() if volume.node_id == node_id]
+
+
+def is_leftover(volume: DynamicVolume) -> bool:
+    """Its data is on another node by now, or was to be deleted."""
+    return bool(volume.superseded_by) or volume.state == DELETING
+
+
+def _volume_obstacle(node: Node, volume: DynamicVolume, try_move: TryMove) -> str:
+    if node.lost:
+        return (
+            f'it has the only copy of the volume "{volume.name}"; restore that with `encamp volume restore -lost '
+            f"-force`, or give it up with `encamp volume delete -namespace {volume.namespace} -force {volume.id[:8]}`"
+        )
+    try:
+        # the drain waits for an operation in progress, which may be the move of an interrupted removal
+        if not volume.step:
+            try_move(volume)
+    except Conflict as error:
+        return error.message
+    return ""
+
+
+def _fixed_data(state: State, node: Node) -> Iterator[str]:
+    """Host paths and the volumes of an agent's configuration cannot move."""
+    for row in state.table("bindings").values():
+        job = state.job(row.namespace, row.job_id)
+        here = [binding for binding in row.bindings if binding.node_id == node.id]
+        if job is not None:
+            here = [each for group in job.task_groups for each in bindings_in_force(job, group, here)]
+        for binding in here:
+            if not binding.volume or binding.volume in node.host_volumes:
+                what = f'the volume "{binding.volume}"' if binding.volume else "host paths"
+                words = [row.job_id, binding.volume] if binding.volume else ["-host-paths", row.job_id]
+                yield (
+                    f'the job "{row.job_id}" has data in {what} there; stop the job, copy the data, and run '
+                    f"`encamp volume release -namespace {row.namespace} {shlex.join(words)}`"
+                )
+    for alloc in state.allocs_by_node(node.id):
+        job = None if alloc.terminal else state.job(alloc.namespace, alloc.job_id)
+        if job is None or job.type is not JobType.SERVICE or (group := job.group(alloc.task_group)) is None:
+            continue
+        for request in group.volumes.values():
+            name = source_of(request, alloc.index)
+            if name in node.host_volumes and not request.read_only:
+                yield (
+                    f'the job "{job.id}" writes to the volume "{name}" of its agent\'s configuration, '
+                    "which cannot move; copy the data, or use `encamp node drain` if the job needs none"
+                )
+
+
+def _ingress_obstacle(state: State, node: Node) -> str:
+    approved = state.routes.settings.approved
+    if node.lost or node.id not in approved or not state.routes.claims:
+        return ""
+    others = filter(None, map(state.node, approved.keys() - {node.id}))
+    if any(not other.lost for other in others):
+        return ""
+    return "it is the only ingress node; add another, or end all routes with `encamp ingress approve -revoke`"
