@@ -6,13 +6,14 @@ import time
 from contextlib import suppress
 from typing import NamedTuple
 
+from daemon.api.job_list import JobStub
 from daemon.api.log_archive import ARCHIVE_LIST
 from daemon.cli import resolve
 from daemon.cli.merged_logs import timestamp
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, NotFound, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.log_archive import RETENTION_NS
 
 
@@ -39,7 +40,7 @@ class Source(NamedTuple):
         return fields
 
 
-def exist(session: Session, job_id: str) -> bool:
+def _exist(session: Session, job_id: str) -> bool:
     """Whether a node has logs of the job with exactly this id, or may have some."""
     with suppress(EncampError):
         pages = session.pages(ARCHIVE_LIST, job_id=job_id)
@@ -47,21 +48,19 @@ def exist(session: Session, job_id: str) -> bool:
     return False
 
 
-def resolve_job(session: Session, typed: str) -> tuple[str, str]:
-    """The id and the namespace. The full id of a collected job comes before the prefix of another."""
+def resolve_job(session: Session, typed: str) -> JobStub | None:
+    """None for a collected job of which logs remain. Its full id comes before the prefix of another."""
     try:
         stub = resolve.job(session, typed)
-    except NotFound:
-        if not exist(session, typed):
-            raise
-        return typed, session.namespace
-    if stub.id != typed and exist(session, typed):
-        return typed, session.namespace
-    return stub.id, stub.namespace
+    except (NotFound, InvalidInput):
+        if _exist(session, typed):
+            return None
+        raise
+    return None if stub.id != typed and _exist(session, typed) else stub
 
 
-def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> list[Source]:
-    """Warns of each gap."""
+def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> tuple[list[Source], bool]:
+    """Warns of each gap, and also returns whether there is one."""
     found = []
     gaps = []
     if 0 < since_ns < time.time_ns() - RETENTION_NS - 60 * NS_PER_S:
@@ -87,4 +86,4 @@ def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> lis
             raise
     for gap in dict.fromkeys(gaps):
         session.console.warn(clean(f"gap: {gap}"))
-    return found
+    return found, bool(gaps)

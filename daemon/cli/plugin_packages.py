@@ -59,7 +59,7 @@ def remove(name: str) -> packages.Manifest:
         if name in BUILT_IN:
             raise Conflict(f"the plugin {name!r} is a part of encamp, and cannot be removed")
         if (point := installed_points().get(name)) is not None and point.dist is not None:
-            command = f"{sys.executable} -m pip uninstall {point.dist.name}"
+            command = f"{sys.prefix}/bin/python3 -m pip uninstall {point.dist.name}"
             raise Conflict(f"the plugin {name!r} was installed with pip; remove it with `{command}`")
         raise NotFound(f"no plugin {name!r} is installed; `encamp plugin list` shows all")
     with _workplace() as work:

@@ -251,17 +251,7 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     need(1 <= high <= 65535, "client.max_dynamic_port", f"a port must be between 1 and 65535, not {high}")
     message = f"min_dynamic_port ({low}) must not be greater than max_dynamic_port ({high})"
     need(low <= high, "client.min_dynamic_port", message)
-    for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold"):
-        value = getattr(client, key)
-        need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
-    need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
-    need(client.log_archive_mb >= 0, "client.log_archive_mb", "log_archive_mb must not be negative")
-    need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
-    need(
-        client.gc_parallel_destroys >= 1,
-        "client.gc_parallel_destroys",
-        "gc_parallel_destroys must be at least 1",
-    )
+    _check_garbage_collection(client, need)
     need(
         (client.max_kill_timeout_s or 0) >= 0,
         "client.max_kill_timeout",
@@ -273,6 +263,7 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         "disk_total_mb",
         "node_max_allocs",
         "usage_history_mb",
+        "log_archive_mb",
     ):
         need(getattr(client, key) >= 0, f"client.{key}", f"{key} cannot be negative")
     for key, value in (
@@ -297,6 +288,19 @@ def _check_client(client: ClientSettings, need: Need) -> None:
         host, _, port = address.rpartition(":")
         good = bool(host or port) and (not host or (port.isdigit() and 0 < int(port) < 65536))
         need(good, "client.servers", f'"{address}" is not an address such as 127.0.0.1:4647')
+
+
+def _check_garbage_collection(client: ClientSettings, need: Need) -> None:
+    for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold"):
+        value = getattr(client, key)
+        need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
+    need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
+    need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
+    need(
+        client.gc_parallel_destroys >= 1,
+        "client.gc_parallel_destroys",
+        "gc_parallel_destroys must be at least 1",
+    )
 
 
 def _check_ingress(ingress: IngressNodeSettings, need: Need) -> None:

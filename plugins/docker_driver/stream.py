@@ -178,7 +178,8 @@ async def open_stream(
             raise refusal(status, await _reason(stream, head))
         yield stream
     finally:
-        writer.close()
+        # close() would wait for the engine to read input that an ended command no longer takes
+        writer.transport.abort()
         with suppress(OSError):
             await writer.wait_closed()
 

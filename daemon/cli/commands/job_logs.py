@@ -55,7 +55,9 @@ def logs(session: Session, /, job: str, **wishes: Any) -> None:
     If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
     the node of such a task, and resumes where its output was interrupted.
     """
-    _Logs(session, *archived_logs.resolve_job(session, job), **wishes).run()
+    stub = archived_logs.resolve_job(session, job)
+    job_id, namespace = (stub.id, stub.namespace) if stub else (job, session.namespace)
+    _Logs(session, job_id, namespace, **wishes).run()
 
 
 class _Logs:
@@ -140,12 +142,15 @@ class _Logs:
         found = self._targets(first=True) or self._of_launches(only_newest=not wants_history)
         if found and not wants_history:
             return found
-        older = archived_logs.sources(self._session, job_id, self._namespace, since_ns)
-        self._has_ended_earlier = bool(since_ns) and self._job() is None
+        older, has_gap = archived_logs.sources(self._session, job_id, self._namespace, since_ns)
+        self._has_ended_earlier = bool(since_ns) and (has_gap or self._job() is None)
         if since_ns:
             # a node of version 0.4 has no archive
             older += self._outputs([each for each in self._allocs() if each.modify_time_ns >= since_ns])
         known = {source.key: source for source in (*filter(self._is_wanted, older), *found)}
+        if self._task and older and not known and all(source.task != self._task for source in older):
+            tasks = ", ".join(sorted({source.task for source in older}))
+            raise NotFound(f'job "{job_id}" has no logs of a task "{self._task}", only of: {tasks}')
         self._optional = {source.alloc_id for source in older} - {source.alloc_id for source in found}
         ordered = sorted(known.values(), key=lambda source: source.create_index)
         if wants_history:

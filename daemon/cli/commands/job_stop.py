@@ -11,7 +11,7 @@ import click
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
-from daemon.cli import complete, resolve
+from daemon.cli import archived_logs, complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, eval_priority_option, option, verbose_option
 from daemon.cli.session import Session
@@ -50,12 +50,11 @@ def stop(
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
     """
-    try:
-        stub = resolve.job(session, job)
-    except NotFound:
-        if purge and _purge_logs(session, job):
-            return 0
-        raise
+    stub = archived_logs.resolve_job(session, job) if purge else resolve.job(session, job)
+    if stub is None:
+        session.call(JOB_DEREGISTER, id=job, purge=True)
+        session.console.line(clean(f'The job "{job}" was garbage collected; its logs are purged.'))
+        return 0
     if stub.id != job and not yes:
         _confirm(job, stub.id)
     at: dict[str, Any] = {"namespace": stub.namespace}
@@ -88,17 +87,6 @@ def stop(
             "tasks with `-purge -detach -no-shutdown-delay`"
         )
     return code
-
-
-def _purge_logs(session: Session, job_id: str) -> bool:
-    """For a job that was garbage collected. False: it has none."""
-    from daemon.cli import archived_logs
-
-    if not archived_logs.exist(session, job_id):
-        return False
-    session.call(JOB_DEREGISTER, id=job_id, purge=True)
-    session.console.line(clean(f'The job "{job_id}" was garbage collected; its logs are purged.'))
-    return True
 
 
 def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> list[str]:

@@ -118,6 +118,8 @@ def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> s
     needed = len(others) // 2 + 1
     if not leaving.voter or alive >= needed:
         return ""
+    if not others and any(server.status == ALIVE and server.id != leaving.id for server in servers):
+        return "no other server votes yet; a new one does so soon after it has caught up"
     if not others:
         return "it is the only voter; add another server first, or end the cluster with `encamp uninstall`"
     return f"{alive} of the {len(others)} other voters are alive, and {needed} are needed; remove dead ones first"
@@ -136,7 +138,8 @@ def _volume_obstacle(node: Node, volume: DynamicVolume, try_move: TryMove) -> st
     if node.lost:
         return (
             f'it has the only copy of the volume "{volume.name}"; restore that with `encamp volume restore -lost '
-            f"-force`, or give it up with `encamp volume delete -namespace {volume.namespace} -force {volume.id[:8]}`"
+            "-force`, or give it up: stop its job, and run "
+            f"`encamp volume delete -namespace {volume.namespace} -force {volume.id[:8]}`"
         )
     try:
         # the drain waits for an operation in progress, which may be the move of an interrupted removal

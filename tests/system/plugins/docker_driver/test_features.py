@@ -370,6 +370,17 @@ async def test_exec(driver: DockerDriver, make_task: MakeTask) -> None:
     assert missing.exit_code in (126, 127)
 
 
+@pytest.mark.parametrize("lines", [1, 100_000])
+async def test_exec_that_leaves_its_input_unread_ends_with_all_its_output(driver, make_task, lines):
+    task = make_task()
+    await driver.start(task)
+    for _ in range(3):
+        io = Script([b"row\n" * 16_384] * 110)
+        argv = ["sh", "-c", f"read x; seq {lines}; echo ERROR >&2; exit 3"]
+        result = await asyncio.wait_for(driver.exec(task.id, argv, tty=False, io=io), END_S)
+        assert (result.exit_code, io.out.count(b"\n"), io.err) == (3, lines, b"ERROR\n")
+
+
 async def test_exec_with_a_terminal_of_the_callers_size(driver: DockerDriver, make_task: MakeTask) -> None:
     task = make_task()
     await driver.start(task)

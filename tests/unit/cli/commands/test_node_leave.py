@@ -10,7 +10,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.model.node import DrainMetadata, DrainStrategy, Node
+from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
 from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 from tests.support.serverkit import make_node
 
@@ -94,3 +94,14 @@ def test_the_machine_stays_until_the_drain_is_over_although_nothing_runs(encamp,
     agent.on(api.NODE_GET, lambda _: api.NodeResponse(node=answers.pop(0)))
     assert encamp("node", "leave").code == 0
     assert not answers
+
+
+def test_a_boot_does_not_undo_what_an_operator_did_after_the_departure(encamp, agent, node):
+    last = DrainMetadata(started_at_ns=1, updated_at_ns=2, status="complete", meta={"leave": "true"})
+    event = NodeEvent(message="Node marked as ineligible for scheduling", subsystem="Cluster", timestamp_ns=3)
+    disabled = msgspec.structs.replace(
+        node, last_drain=last, scheduling_eligibility="ineligible", events=(event,)
+    )
+    agent.on(api.NODE_GET, api.NodeResponse(node=disabled))
+    assert encamp("node", "leave", "-undo").code == 0
+    assert not agent.called(api.NODE_DRAIN)
