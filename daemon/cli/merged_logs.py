@@ -69,7 +69,8 @@ class Output:
     def resume(self) -> None:
         """Open the stream. It continues where it was paused; on a node of a released version, at the log's end."""
         request = self.request
-        request["reports_gap"] = self._place is None and bool(request.get("since_ns"))
+        wants_history = bool(request.get("reports_gap") or request.get("since_ns"))
+        request["reports_gap"] = wants_history and self._place is None
         if self._place is not None:
             # the times are approximate, so it begins earlier and skips what it knows
             since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS

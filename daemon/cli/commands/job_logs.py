@@ -88,6 +88,7 @@ class _Logs:
             "lines": lines,
             "timestamps": timestamps,
             "since_ns": since_ns,
+            "reports_gap": everything,
         }
         self._kinds = ["stdout"] * (stdout or not stderr) + ["stderr"] * (stderr or not stdout)
         self._group, self._task, self._everything = group, task, everything

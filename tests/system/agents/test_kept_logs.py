@@ -105,7 +105,7 @@ def test_a_purge_deletes_logs_and_a_new_namespace_never_sees_them(make_agent):
 
 
 def test_the_id_of_a_collected_job_is_no_prefix_of_another(make_agent):
-    agent = start(make_agent)
+    agent = start(make_agent, 'gc_interval = "200ms"')
     finish(agent, "one", batch("one", "echo output"))
     collect(agent)
     agent.run("job", "run", agent.job(service("one-more", command="/bin/sleep", args='["9999"]')))
@@ -125,6 +125,7 @@ def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent)
         assert f"end{run}" in said.stdout
         assert "has deleted logs from before" in said.stderr
         assert "were rotated out" in said.stderr
+        assert "were rotated out" in agent.run("job", "logs", "-all", "-grep", "end", "noisy").stderr
         folders = [agent.directory / "data/alloc/.logs", *agent.directory.glob("data/alloc/*/alloc/logs")]
         assert int(subprocess.check_output(["du", "-skc", *folders]).split()[-2]) <= 3 * 1024
     collect(agent)
