@@ -145,7 +145,7 @@ _HOMES = {
 }
 
 
-def __getattr__(name: str) -> object:
+def _load(name: str) -> object:
     if name == "DriverContext":
         # `help` reads the types of its fields, and this one is known to type checkers only
         import plugins.driver
@@ -157,6 +157,11 @@ def __getattr__(name: str) -> object:
             found = globals()[name] = getattr(import_module(home), name)
             return found
     raise AttributeError(f"module 'encamp' has no attribute {name!r}")
+
+
+# type checkers would accept any misspelled name
+if not TYPE_CHECKING:
+    __getattr__ = _load
 
 
 def __dir__() -> list[str]:

@@ -7,10 +7,11 @@ import hashlib
 import os
 import shutil
 import stat
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from plugins import mounts
+from plugins import mounts, preparation
 from plugins.folder import Folder
 
 
@@ -25,7 +26,7 @@ class Cache:
         return self._root / hashlib.sha256(key.encode()).hexdigest()[:32]
 
     def ensure(self, key: str, fill: Callable[[Path], object]) -> Path:
-        """Call `fill` with the key's empty folder, unless that has succeeded before. Blocking.
+        """Call `fill` with an empty folder for the key, unless that has succeeded before. Blocking.
 
         Other calls with the same key wait for it. Raises: what `fill` raises; OSError.
         """
@@ -33,28 +34,44 @@ class Cache:
         self._root.mkdir(parents=True, exist_ok=True)
         for parent in (self._root, self._root.parent):
             parent.chmod(0o711)
-        complete = folder.with_suffix(".complete")
         with open(os.open(folder.with_suffix(".lock"), os.O_CREAT, 0o600)) as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if not (complete.exists() and folder.exists()):
-                complete.unlink(missing_ok=True)
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                if waiting := preparation.current.get():
+                    waiting.progress("Waiting for the same preparation of another task")
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            if not folder.exists():
                 _fill(folder, fill)
-                complete.touch()
         return folder
 
 
-def _fill(folder: Path, fill: Callable[[Path], object]) -> None:
-    """In its final place, because a virtual environment, for example, cannot be moved."""
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(0o700)
+def _fill(link: Path, fill: Callable[[Path], object]) -> None:
+    """Each attempt has its own folder, because a program of an earlier one may still write.
+
+    The key gets a link to it, because a virtual environment, for example, cannot be moved.
+    """
+    _require_wanted()
+    link.unlink(missing_ok=True)
+    for earlier in link.parent.glob(f"{link.name}-*"):
+        shutil.rmtree(earlier, ignore_errors=True)
+    folder = Path(tempfile.mkdtemp(prefix=f"{link.name}-", dir=link.parent))
     try:
         fill(folder)
+        # `fill` may not have noticed that its programs were killed
+        _require_wanted()
         make_readable(folder)
         with Folder.at(folder) as opened:
             mounts.sync(opened)
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)
         raise
+    link.symlink_to(folder.name)
+
+
+def _require_wanted() -> None:
+    if running := preparation.current.get():
+        running.require_wanted()
 
 
 def make_readable(folder: Path) -> None:

@@ -16,6 +16,8 @@ import shutil
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 from typing import Any, ClassVar, cast
 
 import msgspec
@@ -34,6 +36,7 @@ from plugins.driver import (
     TaskConfig,
     TaskHandle,
 )
+from plugins.preparation import Preparation, contained
 from plugins.supervisor.commands import DEFAULT_PATH, find_program
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
@@ -42,8 +45,7 @@ from plugins.supervisor.users import Account, find_account
 
 #: temporary errors of a start.
 _PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC, errno.EDQUOT)
-#: apart from the loop's own threads, which slow drivers would use up. Calls of `command` never overlap.
-_PREPARATIONS = ThreadPoolExecutor(32, "prepare")
+#: calls of `command` never overlap.
 _COMMANDS = ThreadPoolExecutor(1, "command")
 
 
@@ -110,24 +112,19 @@ class ProcessDriver(SupervisedDriver):
         # a driver for encamp 0.4 may have a helper of this name
         if not inspect.ismethod(self.prepare) or "progress" not in inspect.signature(self.prepare).parameters:
             return
-        is_over = False
 
-        def progress(message: str) -> None:
-            if is_over:
-                raise DriverError("the task was stopped")
+        def show(message: str) -> None:
             self.context.emit(DriverEvent(task_id=task.id, message=message, details={PROGRESS: "true"}))
 
-        try:
+        with closing(Preparation(show)) as preparation:
             if inspect.iscoroutinefunction(self.prepare):
-                await self.prepare(task, config, progress)
+                await self.prepare(task, config, preparation.progress)
             else:
-                await asyncio.wrap_future(_PREPARATIONS.submit(self.prepare, task, config, progress))
-        finally:
-            is_over = True
+                await preparation.run(partial(self.prepare, task, config, preparation.progress))
 
     async def __command(self, task: TaskConfig, config: Any) -> Command:
         try:
-            return await asyncio.wrap_future(_COMMANDS.submit(self.command, task, config))
+            return await asyncio.wrap_future(_COMMANDS.submit(contained, partial(self.command, task, config)))
         except Exception as error:
             # a driver for encamp 0.4 may need the loop's thread, as asyncio and sqlite3 then say
             if isinstance(error, DriverError) or not re.search("event loop|thread", str(error)):

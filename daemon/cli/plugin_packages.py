@@ -146,11 +146,23 @@ def _check(staged: Path, manifest: packages.Manifest, folder: Path) -> None:
         if (other := packages.folder_of(name)) is not None and other != folder:
             raise Conflict(f"the package {other.name} has a plugin {name!r} too; remove that first")
         try:
-            load_from(staged, name, value)
+            description = load_from(staged, name, value)
         except PluginProcessError as error:
             raise Conflict(
                 f"nothing was changed, because the plugin {name!r} does not load: {error}"
             ) from None
+        if taken := _driver_names(besides=folder) & {driver.name for driver in description.drivers}:
+            raise Conflict(f"another plugin has a driver {min(taken)!r} too; rename one, or remove the other")
+
+
+def _driver_names(*, besides: Path) -> set[str]:
+    names = set(BUILT_IN)
+    for folder, manifest in packages.installed().items():
+        if folder != besides:
+            names.update(
+                driver.name for each in descriptions(manifest.points).values() for driver in each.drivers
+            )
+    return names
 
 
 def _normalized(name: str) -> str:

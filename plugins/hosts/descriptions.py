@@ -85,9 +85,9 @@ def _ask(question: str, name: str, value: str, limit_s: float, *more: str) -> by
     return done.stdout.rstrip(b"\n").rpartition(b"\n")[2]
 
 
-def load_from(folder: Path, name: str, value: str) -> None:
+def load_from(folder: Path, name: str, value: str) -> Description:
     """Try a plugin before it is installed. Raises: PluginProcessError."""
-    _ask("describe", name, value, _EXAMINE_S, str(folder))
+    return msgspec.json.decode(_ask("describe", name, value, _EXAMINE_S, str(folder)), type=Description)
 
 
 def findings(name: str, value: str) -> list[Finding]:

@@ -58,6 +58,16 @@ RELEASED = """
     def command(self, task, config):
         return Command(argv=["sh", "-c", self.prepare(config.script)])
 """
+MISBEHAVES = """
+    def prepare(self, task, config, progress):
+        import subprocess
+        if error := {"exit": SystemExit(3), "next": StopIteration()}.get(config.script):
+            raise error
+        self.context.cache.ensure("key", lambda folder: subprocess.run(["sh", "-c", config.script, folder]))
+
+    def command(self, task, config):
+        return Command(argv=["cat", f"{self.context.cache.path('key')}/data"])
+"""
 HOG = "dd if=/dev/zero of=/dev/null bs=100M count=1 && echo unlimited"
 
 
@@ -154,6 +164,21 @@ def test_slow_preparation_memory_limits_and_the_settings_of_every_driver(agent, 
     assert result(agent, "old")[0] == "unlimited"
     assert "denied_host_uids" in result(agent, "root")[1]
     assert "disabled in the agent" in agent.run("node", "status", "-self", "-verbose").stdout
+
+
+def test_a_failed_or_stopped_preparation_harms_neither_other_tasks_nor_the_cache(agent):
+    install(agent, "odd", MISBEHAVES)
+    assert "driver 'odd' too" in install(agent, "twin", MISBEHAVES + "    name = 'odd'", check=False).stderr
+    agent.start()
+    submit(agent, "hung", "odd", "while echo partial >>$0/data; do sleep 0.1; done")
+    wait_for("its program", lambda: list(agent.data_dir.glob("plugin-cache/*/*/data")))
+    for script, error in (("exit", "SystemExit(3)"), ("next", "StopIteration")):
+        submit(agent, script, "odd", script)
+        assert error in result(agent, script)[1]
+    assert [alloc["ClientStatus"] for alloc in agent.allocs("hung")] == ["pending"]
+    agent.run("job", "stop", "hung")
+    submit(agent, "good", "odd", "echo whole >>$0/data")
+    assert result(agent, "good")[0] == "whole"
 
 
 def test_what_pip_has_damaged_is_named_and_repaired(tmp_path):
