@@ -52,7 +52,7 @@ class RunPage(Page):
 
     def __init__(self, run: Run) -> None:
         self._shown_run = run
-        super().__init__(run.title, [Pane(run.title)])
+        super().__init__(run.title, [Pane(run.title)], {"namespace": run.namespace})
 
     def body(self) -> Widget:
         return _RunLines(self._shown_run)
@@ -71,11 +71,14 @@ class RunPage(Page):
 def start(app: Host, argv: Sequence[str]) -> None:
     """Run a typed command, and show its page."""
     line = " ".join([ALIASES.get(argv[0], argv[0]), *argv[1:]])
+    namespace = _namespace_on_screen(app, argv)
     if f"{line} ".startswith(_FOLLOWERS):
-        app.push_screen(Page(line, [Pane(line, command=tuple(argv), again="never")]))
+        app.push_screen(
+            Page(line, [Pane(line, command=tuple(argv), again="never")], {"namespace": namespace})
+        )
         return
     try:
-        run = app.runs.add(argv)
+        run = app.runs.add(argv, namespace)
     except EncampError as error:
         app.toast(str(error), is_error=True)
         return
@@ -92,6 +95,17 @@ def start(app: Host, argv: Sequence[str]) -> None:
 
     app.push_screen(page)
     app.run_worker(work(), group="actions")
+
+
+def _namespace_on_screen(app: Host, argv: Sequence[str]) -> str:
+    """That of the page's object, or of the selected row if the command names it. "": the usual one."""
+    page = app.page
+    if not isinstance(page, PageView) or any(
+        word.lstrip("-").partition("=")[0] == "namespace" for word in argv
+    ):
+        return ""
+    is_named = not set(argv[1:]).isdisjoint(page.target.values())
+    return (page.target if is_named else page.subject).get("namespace", "")
 
 
 def choose(app: Host) -> None:

@@ -21,6 +21,8 @@ class Run:
         self.argv = tuple(argv)
         self.namespace = namespace
         self.title = shlex.join(argv)
+        if namespace not in ("", "default"):
+            self.title += f" (in {namespace})"
         self.lines: deque[str] = deque(maxlen=_LINES_MAX)
         #: how it has ended; "" while it runs.
         self.result = ""

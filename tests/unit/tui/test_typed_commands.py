@@ -14,12 +14,14 @@ class Slow:
 
     def __init__(self, app, exit_code=0):
         self.started, self.finished = [], []
+        self.namespaces = []
         self.may_end = asyncio.Event()
         self._exit_code = exit_code
         app.runner.follow = self._follow
 
     async def _follow(self, words, namespace="", check=False):
         self.started.append(" ".join(words))
+        self.namespaces.append(namespace)
         yield ["first half"]
         await self.may_end.wait()
         yield ["second half"]
@@ -64,3 +66,13 @@ async def test_the_status_of_the_cluster_is_a_page_even_when_read_only():
     async with stage(read_only=True) as hands:
         await press(hands.app, ":", *"cluster status", "enter")
         assert "$ encamp cluster status" in seen(hands.app)
+
+
+async def test_it_runs_in_the_namespace_of_its_page():
+    async with stage() as hands:
+        app, command = hands.app, Slow(hands.app)
+        app.open({"namespace": "team", "job": "web", "kind": "job"})
+        await press(app)
+        for line in ("job stop web", "job start web", "job stop -namespace=other web"):
+            await press(app, ":", *line, "enter")
+        assert command.namespaces == ["team", "team", ""]
