@@ -21,6 +21,8 @@ class RemovalPlan(Answer, frozen=True, kw_only=True):
     jobs_with_data: tuple[tuple[str, str], ...] = ()
     #: the names of the volumes that must move.
     volumes: tuple[str, ...] = ()
+    #: data that encamp does not manage. Only the operator knows whether it is needed, or on shared storage.
+    data_left: tuple[str, ...] = ()
     #: why it cannot be removed, each with a remedy.
     obstacles: tuple[str, ...] = ()
 

@@ -18,15 +18,18 @@ def exclusive_data(group: TaskGroup) -> str:
     for name, volume in group.volumes.items():
         if not _is_shared(volume):
             return f'the volume "{name}"'
-    for task in group.tasks:
-        for source, is_read_only in _mounts(task):
-            if not is_read_only:
-                return f'the writable mount "{source}"'
+    if sources := writable_mounts(group):
+        return f'the writable mount "{sources[0]}"'
     if group.ephemeral_disk.sticky or group.ephemeral_disk.migrate:
         return "a sticky ephemeral disk"
     if group.sticky_node:
         return "the data of sticky_node"
     return "the volumes of keep_anonymous_volumes" if group.keep_anonymous_volumes else ""
+
+
+def writable_mounts(group: TaskGroup) -> list[str]:
+    """The host paths and named volumes of its containers."""
+    return [source for task in group.tasks for source, is_read_only in _mounts(task) if not is_read_only]
 
 
 def _is_shared(volume: VolumeRequest) -> bool:

@@ -7,6 +7,9 @@ from daemon.model.base import Wire
 #: shown for a server without a key file, which opens no RPC port. To Nomad's clients, no address means no leader.
 UNOPENED_ADDRESS = "127.0.0.1:4647"
 
+#: in the error of a server that has no leader for this reason.
+REMOVED = "this server was removed from its cluster"
+
 
 class ServerRecord(Wire, frozen=True, kw_only=True):
     """One server. Its id belongs to its data directory: after the disk was wiped, it is a new server."""

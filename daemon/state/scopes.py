@@ -62,13 +62,19 @@ class Scopes:
 
     def node_refusal(self, node_id: str, pool: str) -> str:
         """Why a node may not be in a pool; "" when it may. Only a node inside a server's agent has no key."""
-        if self._tables.removed_nodes.get(node_id) is not None:
-            return (
-                f"node {node_id} was removed from the cluster; to use its machine again, run "
-                "`encamp uninstall -purge -keep-program` there, and then `encamp cluster join`"
-            )
+        if why := self.removal_refusal(node_id):
+            return why
         key = self._tables.keys.of_node(node_id)
         return self.key_refusal(key, pool) if key is not None else ""
+
+    def removal_refusal(self, node_id: str) -> str:
+        """What to tell a node that `cluster remove` has locked out; "" for any other."""
+        if self._tables.removed_nodes.get(node_id) is None:
+            return ""
+        return (
+            f"node {node_id} was removed from the cluster; to use its machine again, run "
+            "`encamp uninstall -purge -keep-program` there, and then `encamp cluster join`"
+        )
 
     def key_refusal(self, key: EnrolledKey, pool: str) -> str:
         """Like `node_refusal`, for the node with this key."""

@@ -69,6 +69,8 @@ class Machine:
         self.data_dir = folder / "data" if folder else Path("/var/lib/encamp")
         self.config_file = self.config_dir / "encamp.hcl"
         self._journal = self.config_dir / "setup.journal"
+        #: exists from an uninstallation that keeps the data until the next setup.
+        self.uninstalled_mark = self.config_dir / "uninstalled"
 
     def config(self) -> AgentConfig:
         """Raises: ConfigErrors."""
@@ -170,6 +172,16 @@ class Machine:
             if not Path("/etc/systemd/system/encamp.service").exists():
                 self._record(_UNITS)
             _run(*python_command("daemon.cli.main", "operator", "install-service", "-role", role))
+
+    def reinstall(self, config: AgentConfig) -> bool:
+        """Start the agent with the data that an uninstallation has kept. False: there was none. Raises: Unavailable."""
+        if not self.uninstalled_mark.exists():
+            return False
+        self.install(config)
+        self.start(config)
+        self.finish()
+        self.uninstalled_mark.unlink()
+        return True
 
     def socket(self, config: AgentConfig) -> Path:
         return socket_path(Path(config.data_dir), WellKnownName(Path()).path)

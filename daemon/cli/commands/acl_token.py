@@ -153,7 +153,8 @@ def _warn_of_missing(session: Session, policies: tuple[str, ...]) -> None:
 def delete(session: Session, accessor: str, cascade: bool) -> None:
     """Delete a token, and list what it has created. ACCESSOR may also be its name.
 
-    Its streams, such as followed logs and shells, are closed immediately. -cascade also works after the deletion.
+    Its streams, such as followed logs and shells, are closed immediately. With the accessor, -cascade also
+    works after the deletion.
     """
     from daemon.cli.token_descendants import descendants
 

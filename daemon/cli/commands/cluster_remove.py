@@ -18,14 +18,18 @@ from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
-from daemon.model.enums import JobType
+from daemon.model.enums import JobHealth, JobType
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job
 from daemon.model.policies import Constraint, UpdateStrategy
 
 _CHANGE_S = 60.0
+_START_S = 60.0
+#: a task without checks is healthy until its first crash.
+_PROOF_S = 10.0
 #: for a node to learn that it must close its ports, before it is locked out.
 _INGRESS_S = 3.0
+_WELL = (JobHealth.HEALTHY, JobHealth.REVERTED, JobHealth.STOPPED, JobHealth.COMPLETE)
 _MESSAGE = "the machine is being removed"
 
 
@@ -34,8 +38,13 @@ _MESSAGE = "the machine is being removed"
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @option("-allow-outage", is_flag=True, help="Go on although some services have no place on the other nodes.")
+@option(
+    "-leave-data", is_flag=True, help="Go on although static volumes or the mounts of containers stay behind."
+)
 @with_session
-def remove(session: Session, machine: str, yes: bool, dry_run: bool, allow_outage: bool) -> None:
+def remove(
+    session: Session, machine: str, yes: bool, dry_run: bool, allow_outage: bool, leave_data: bool
+) -> None:
     """Retire a machine, running or dead: move its jobs and volumes, and remove its node, its key and its server.
 
     MACHINE is its name, or the id of its node or server. The command refuses to lose the quorum or the only copy of a
@@ -47,6 +56,9 @@ def remove(session: Session, machine: str, yes: bool, dry_run: bool, allow_outag
         session.console.line(clean(f"{plan.name} has been removed already."))
         return
     obstacles = plan.obstacles or (() if allow_outage else tuple(_without_a_place(session, plan)))
+    if plan.data_left and not leave_data:
+        advice = "copy what the jobs need, and add -leave-data"
+        obstacles += (f"this data would stay behind: {', '.join(plan.data_left)}; {advice}",)
     if obstacles:
         lines = [f"{plan.name} cannot be removed yet:", *(f"  - {each}" for each in obstacles)]
         raise Conflict("\n".join(map(clean, lines)))
@@ -55,7 +67,7 @@ def remove(session: Session, machine: str, yes: bool, dry_run: bool, allow_outag
     if plan.node_id and not plan.is_down:
         _drain(session, plan)
         if not allow_outage:
-            _require_placed(session, plan)
+            _require_running(session, plan)
     plan = session.call(api.REMOVAL_PLAN, id=id_)
     if not (plan.obstacles or plan.jobs or plan.volumes):
         _hand_over(session, plan)
@@ -68,6 +80,8 @@ def _steps(plan: RemovalPlan) -> Iterator[str]:
         yield f"move its services to other nodes, and wait for its batch jobs ({many(len(plan.jobs), 'job')})"
     if plan.volumes:
         yield f"move these volumes, whose jobs pause for that: {', '.join(plan.volumes)}"
+    if plan.data_left:
+        yield f"leave behind {', '.join(plan.data_left)}"
     if plan.is_ingress:
         yield "end its routes; take its address out of your DNS records or load balancer first"
     if plan.node_id:
@@ -117,21 +131,41 @@ def _drain(session: Session, plan: RemovalPlan) -> None:
         raise Conflict(clean(f"{plan.name} was not removed, because its drain has not completed"))
 
 
-def _require_placed(session: Session, plan: RemovalPlan) -> None:
-    """Each job may have had room, but not all of them together. Raises: Conflict."""
+def _require_running(session: Session, plan: RemovalPlan) -> None:
+    """The services may lack room together, or something that only this node has. Raises: Conflict."""
     pages = session.pages(api.ALLOC_LIST, node=plan.node_id, namespace="*")
     allocs = (alloc for page in pages for alloc in page.allocations)
-    moved = {(each.namespace, each.job_id) for each in allocs if each.job_type is JobType.SERVICE}
-    for namespace, job_id in sorted(moved):
-        groups = session.call(api.JOB_GET, id=job_id, namespace=namespace).summary.values()
-        if any(group.queued for group in groups):
-            why = shlex.join(["encamp", "job", "why", "-namespace", namespace, job_id])
-            raise Conflict(
-                clean(
-                    f'{plan.name} was drained, but not removed: the job "{job_id}" has found no place; see `{why}`. '
-                    f"`encamp node eligibility -enable {plan.node_id[:8]}` lets it return, and -allow-outage goes on"
-                )
+    moved = sorted({(each.namespace, each.job_id) for each in allocs if each.job_type == JobType.SERVICE})
+    with session.console.patience("its services to be healthy on the other nodes"):
+        unwell = _await_health(session, moved)
+    if unwell:
+        namespace, job_id = unwell[0]
+        session.call(api.NODE_DRAIN, node_id=plan.node_id, mark_eligible=True)
+        why = shlex.join(["encamp", "job", "why", "-namespace", namespace, job_id])
+        raise Conflict(
+            clean(
+                f'{plan.name} was not removed, and takes work again: the job "{job_id}" is not healthy without it; '
+                f"see `{why}`. Run this command again when it is, or add -allow-outage"
             )
+        )
+
+
+def _await_health(session: Session, jobs: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Returns those that have not become healthy in time."""
+    began_s = time.monotonic()
+    well_since_s = dict.fromkeys(jobs, began_s)
+    while jobs and time.monotonic() < began_s + _START_S:
+        time.sleep(1)
+        now_s = time.monotonic()
+        well_since_s |= {key: now_s for key in jobs if not _is_well(session, *key)}
+        jobs = [key for key in jobs if now_s - well_since_s[key] < _PROOF_S]
+    return jobs
+
+
+def _is_well(session: Session, namespace: str, job_id: str) -> bool:
+    pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
+    stubs = (stub for page in pages for stub in page.jobs if stub.id == job_id)
+    return all(stub.health in _WELL for stub in stubs)
 
 
 def _hand_over(session: Session, plan: RemovalPlan) -> None:
@@ -151,5 +185,6 @@ def _afterwards(plan: RemovalPlan) -> Iterator[str]:
         yield "Run `encamp uninstall` on it; with -purge, that also deletes its keys and old data."
     if plan.server_id:
         yield "The cluster key is still on its disk. Erase that, or rotate the key: `encamp help encryption`."
+        yield "Contexts and join tokens that know no other server have stopped working; see `encamp context set`."
         if len(plan.servers) == 2:
             yield "With two servers, the failure of either stops all changes; add one, or remove one more."

@@ -97,7 +97,7 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
                 f"the data of this server is missing from {config.data_dir}; {_anew(machine, config)}"
             )
         else:
-            _unchanged(console, machine, config, choices, "This machine has created its cluster already")
+            _set_up_before(console, machine, config, choices, "This machine has created its cluster already")
             return
         with _ready(console, machine, config) as session:
             report = _open_cluster(session, machine, config)
@@ -176,13 +176,14 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
                     f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
                 )
             _redeem(joiner, config)
+            machine.reinstall(config)
             machine.stop(config)
             machine.start(config)
         elif machine.is_unfinished:
             machine.start(config)
         else:
             where = f", and stays in the pool {config.client.node_pool}" if config.client.enabled else ""
-            _unchanged(
+            _set_up_before(
                 console, machine, config, choices, f"This machine has joined the cluster already{where}"
             )
             return
@@ -393,7 +394,9 @@ def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[
         connection.close()
 
 
-def _unchanged(console: Console, machine: Machine, config: AgentConfig, choices: Choices, what: str) -> None:
+def _set_up_before(
+    console: Console, machine: Machine, config: AgentConfig, choices: Choices, what: str
+) -> None:
     hint = (
         f" Options apply only to the first run; edit {machine.config_file}."
         if any(vars(choices).values())
@@ -401,4 +404,9 @@ def _unchanged(console: Console, machine: Machine, config: AgentConfig, choices:
     )
     if choices.advertise and config.server.enabled:
         hint += " `encamp cluster set-address` changes the address."
-    console.lines([f"{what}; nothing was changed.{hint}", *machine.agent_hint(config)])
+    done = (
+        "its agent was started with the data that it had kept"
+        if machine.reinstall(config)
+        else "nothing was changed"
+    )
+    console.lines([f"{what}; {done}.{hint}", *machine.agent_hint(config)])

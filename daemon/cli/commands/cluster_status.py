@@ -24,6 +24,7 @@ from daemon.health.facts import LEVELS, Examined, Facts
 from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
+from daemon.model.server import REMOVED
 
 #: without -all, nodes are examined in random order for this long.
 _NODES_S = 5.0
@@ -51,7 +52,10 @@ def status(session: Session, everything: bool, as_json: bool) -> int:
 def _gather(session: Session, *, everything: bool) -> Facts:
     try:
         facts = Facts(time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=False).servers)
-    except _FAILURES:
+    except _FAILURES as error:
+        # the advice for a lost quorum would split the cluster
+        if REMOVED in error.message:
+            raise
         facts = Facts(
             time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=True).servers, has_leader=False
         )

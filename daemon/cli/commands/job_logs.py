@@ -281,7 +281,7 @@ class _Logs:
 
     def _failed(self, output: Output, error: EncampError) -> None:
         output.end()
-        is_deleted = isinstance(error, NotFound) and bool(self._wishes["since_ns"])
+        is_deleted = isinstance(error, NotFound) and bool(self._wishes["since_ns"] or self._everything)
         if output.request["id"] not in self._optional and not is_deleted:
             self._missing += 1
         self._has_waited |= isinstance(error, Unavailable)

@@ -21,9 +21,10 @@ from daemon.cli.confirm import confirm_plan
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
-from daemon.cli.settings import Settings
+from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
-from daemon.model.errors import Conflict, EncampError
+from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.server import REMOVED
 from daemon.rpc.local_agents import answers
 from plugins import mounts
 from plugins.folder import Folder
@@ -37,7 +38,9 @@ _POLL_S = 0.5
     "-purge", is_flag=True, help="Also delete the configuration, the keys and the data_dir, with its volumes."
 )
 @option("-keep-program", is_flag=True, help="Keep the command, for example to join again.")
-@option("-force", is_flag=True, help="Go on although the machine is still a part of a cluster with others.")
+@option(
+    "-force", is_flag=True, help="Go on although the machine may still be a part of a cluster with others."
+)
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @option(
@@ -76,6 +79,8 @@ def uninstall(
         console, "Uninstalling", _steps(kept, program, purge=purge), yes=yes, dry_run=dry_run
     ):
         return
+    if config is not None:
+        machine.uninstalled_mark.touch()
     _stop(machine, config or AgentConfig(data_dir=str(data_dir)), console, is_service=folder is None)
     if folder is None:
         install_service.remove_units(console)
@@ -86,6 +91,8 @@ def uninstall(
             Path("/etc/default/encamp").unlink(missing_ok=True)
     elif kept:
         console.line(f"The data and the keys stay in {' and '.join(map(str, kept))}.")
+    if purge and Path(saved := contexts_path(os.environ)).exists():
+        console.line(f"Your contexts stay in {saved}, with their tokens.")
     if program is not None:
         _remove_program(program)
     elif folder is None:
@@ -111,24 +118,41 @@ def _session(machine: Machine, config: AgentConfig, console: Console) -> Iterato
 
 
 def _require_removed(machine: Machine, config: AgentConfig, console: Console) -> None:
-    """A machine that was removed, or whose cluster is gone, gets no response. Raises: Conflict."""
-    has_others = False
-    with suppress(EncampError), _session(machine, config, console) as session:
-        own_id = session.own_node_id()
-        if config.server.enabled:
-            members = session.call(api.SERVER_MEMBERS)
-            nodes = (node for page in session.pages(api.NODE_LIST) for node in page.nodes)
-            is_member = any(server.name == config.name for server in members.servers)
-            has_nodes = any(node.id != own_id and node.status != "down" for node in nodes)
-            has_others = is_member and (len(members.servers) > 1 or has_nodes)
-        else:
-            session.call(api.NODE_GET, id=own_id)
-            has_others = True
+    """Raises: Conflict."""
+    if machine.uninstalled_mark.exists() and not answers(machine.socket(config)):
+        return
+    try:
+        with _session(machine, config, console) as session:
+            has_others = _has_others(session, config)
+    except EncampError as error:
+        if REMOVED in error.message or (not config.server.enabled and _is_locked_out(error)):
+            return
+        raise Conflict(
+            f"cannot tell whether a cluster still needs this machine: {error}\n"
+            "Start its agent, and try again. If the machine was removed, or its cluster is gone, add -force"
+        ) from None
     if has_others:
         raise Conflict(
             f"this machine is still a part of a cluster, which may need its vote, its tasks or its data. Run "
             f"`encamp cluster remove {config.name}` on a server first; to end the whole cluster, add -force"
         )
+
+
+def _has_others(session: Session, config: AgentConfig) -> bool:
+    """Whether it belongs to a cluster with other machines. Raises: EncampError."""
+    own_id = session.own_node_id()
+    if not config.server.enabled:
+        session.call(api.NODE_GET, id=own_id)
+        return True
+    servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
+    if all(server.name != config.name for server in servers):
+        return False
+    nodes = (node for page in session.pages(api.NODE_LIST) for node in page.nodes)
+    return len(servers) > 1 or any(node.id != own_id and node.status != "down" for node in nodes)
+
+
+def _is_locked_out(error: EncampError) -> bool:
+    return isinstance(error, NotFound) or "was revoked" in error.message
 
 
 def _stop(machine: Machine, config: AgentConfig, console: Console, *, is_service: bool) -> None:

@@ -9,14 +9,16 @@ from typing import NamedTuple
 from daemon.api.removal import RemovalPlan
 from daemon.model.enums import JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.local_data import writable_mounts
 from daemon.model.node import Node
 from daemon.model.server import ServerHealth
-from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force, source_of
+from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force
 from daemon.server.cluster.health import ALIVE
 from daemon.state.state import State
 
 #: a shorter prefix could be a mistyped name.
 _PREFIX_MIN = 8
+_WITHOUT_DATA = ("/dev/", "/proc/", "/sys/", "/run/", "/var/run/", "/etc/localtime", "${NOMAD_")
 #: raises Conflict for a volume that no other node can take.
 TryMove = Callable[[DynamicVolume], object]
 
@@ -94,6 +96,7 @@ def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_mo
     obstacles = [quorum_obstacle(servers, server)] if server else []
     if node is not None:
         obstacles += (_volume_obstacle(node, volume, try_move) for volume in volumes)
+        obstacles += _skipped_by_drains(state, node, volumes)
         obstacles += _fixed_data(state, node)
         obstacles.append(_ingress_obstacle(state, node))
     return RemovalPlan(
@@ -108,6 +111,7 @@ def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_mo
         jobs=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in live})),
         jobs_with_data=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in users})),
         volumes=tuple(sorted(volume.name for volume in volumes)),
+        data_left=tuple(sorted(set(_unmanaged_data(state, node)))) if node else (),
         obstacles=tuple(dict.fromkeys(filter(None, obstacles))),
     )
 
@@ -122,7 +126,7 @@ def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> s
         return "no other server votes yet; a new one does so soon after it has caught up"
     if not others:
         return "it is the only voter; add another server first, or end the cluster with `encamp uninstall`"
-    return f"{alive} of the {len(others)} other voters are alive, and {needed} are needed; remove dead ones first"
+    return f"{alive} of the {len(others)} other voters are alive, and {needed} must be; remove the dead ones first"
 
 
 def volumes_on(state: State, node_id: str) -> list[DynamicVolume]:
@@ -150,6 +154,16 @@ def _volume_obstacle(node: Node, volume: DynamicVolume, try_move: TryMove) -> st
     return ""
 
 
+def _skipped_by_drains(state: State, node: Node, volumes: Sequence[DynamicVolume]) -> Iterator[str]:
+    drained = {volume.id for volume in state.volumes.to_drain(node.id)}
+    for volume in volumes:
+        if volume.plugin_id and not (node.lost or volume.step or volume.id in drained):
+            yield (
+                f'no job is bound to its volume "{volume.name}", and other nodes have one of that name; run '
+                f"`encamp volume move -namespace {volume.namespace} {volume.id[:8]}`, or delete it"
+            )
+
+
 def _fixed_data(state: State, node: Node) -> Iterator[str]:
     """Host paths and the volumes of an agent's configuration cannot move."""
     for row in state.table("bindings").values():
@@ -165,17 +179,20 @@ def _fixed_data(state: State, node: Node) -> Iterator[str]:
                     f'the job "{row.job_id}" has data in {what} there; stop the job, copy the data, and run '
                     f"`encamp volume release -namespace {row.namespace} {shlex.join(words)}`"
                 )
+
+
+def _unmanaged_data(state: State, node: Node) -> Iterator[str]:
+    managed = {volume.name for volume in volumes_on(state, node.id)}
+    for name, volume in node.host_volumes.items():
+        if not volume.read_only and name not in managed:
+            yield f'the volume "{name}" of its agent\'s configuration'
     for alloc in state.allocs_by_node(node.id):
-        job = None if alloc.terminal else state.job(alloc.namespace, alloc.job_id)
-        if job is None or job.type is not JobType.SERVICE or (group := job.group(alloc.task_group)) is None:
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is None or job.type is JobType.SYSTEM or (group := job.group(alloc.task_group)) is None:
             continue
-        for request in group.volumes.values():
-            name = source_of(request, alloc.index)
-            if name in node.host_volumes and not request.read_only:
-                yield (
-                    f'the job "{job.id}" writes to the volume "{name}" of its agent\'s configuration, '
-                    "which cannot move; copy the data, or use `encamp node drain` if the job needs none"
-                )
+        for source in writable_mounts(group):
+            if not source.startswith(_WITHOUT_DATA):
+                yield f'the mount "{source}" of the job "{job.parent_id or job.id}"'
 
 
 def _ingress_obstacle(state: State, node: Node) -> str:

@@ -14,6 +14,7 @@ import logging
 from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
+from daemon.model.server import REMOVED
 from daemon.server.clock import Clock
 from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
@@ -61,7 +62,7 @@ class RemovalCheck:
             return ""
         core = self._log.core
         if core.is_removed:
-            return f"this server was removed from its cluster: {_ADVICE}"
+            return f"{REMOVED}: use another server; {_ADVICE}"
         for member in core.config.members.members:
             server = self._log.state.server(member.id)
             if member.id == core.server_id or server is None:

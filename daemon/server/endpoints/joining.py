@@ -18,7 +18,7 @@ from daemon.config.generated import WILDCARD
 from daemon.model import join_token as tokens
 from daemon.model.armor import armor
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.join_token import JoinTicket, JoinToken, hash_secret
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.resources import Port
@@ -153,6 +153,8 @@ class JoinEndpoints:
         if token.role == "node":
             if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", request.node_id):
                 raise InvalidInput("the id of a node must be a UUID in lower case")
+            if why := context.state.scopes.removal_refusal(request.node_id):
+                raise Conflict(why)
             # otherwise a token could take over a node without a key, such as that of a server
             with suppress(NotFound):
                 check_secret(context.state, request.node_id, request.node_secret)

@@ -105,14 +105,15 @@ def test_a_purge_deletes_logs_and_a_new_namespace_never_sees_them(make_agent):
 
 
 def test_the_id_of_a_collected_job_is_no_prefix_of_another(make_agent):
-    agent = start(make_agent, 'gc_interval = "200ms"')
+    agent = start(make_agent)
     finish(agent, "one", batch("one", "echo output"))
     collect(agent)
     agent.run("job", "run", agent.job(service("one-more", command="/bin/sleep", args='["9999"]')))
     assert "only of: t" in agent.run("job", "logs", "-since", "1h", "-task", "u", "one", check=False).stderr
     agent.run("job", "stop", "-purge", "-yes", "one")
     assert agent.running("one-more")
-    wait_for("their deletion", lambda: not on_disk(agent, "^output"))
+    # the node asks once a minute
+    wait_for("their deletion", lambda: not on_disk(agent, "^output"), 90)
 
 
 def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent):

@@ -6,6 +6,7 @@ import psutil
 import pytest
 
 from tests.support.harness import wait_for
+from tests.support.jobs import service
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 JOB = """
@@ -69,6 +70,7 @@ def test_the_leader_of_two_servers_removes_itself_and_its_data_moves(machines):
 
     assert "cluster key is still on its disk" in first.as_root("cluster", "remove", "-yes", "m1")
     assert "removed already" in second.as_root("cluster", "remove", "-yes", "m1")
+    assert "operator recover" not in first.status()
     uninstall(first)
     assert not processes(first)
     assert list(first.dir.glob("config/*.key"))
@@ -94,6 +96,36 @@ def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_ne
     uninstall(node, "-purge")
     node.set_up("join", server.token())
     assert nodes(server)["m2"]["Status"] == "ready"
+
+
+def test_a_node_stays_until_nothing_needs_it(machines):
+    server, node, *_ = machines
+    node.add_settings(f'client {{\nhost_volume "static" {{ path = "{node.home}" }}\n}}')
+    form(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", "m1")
+    script = json.dumps(["-c", "test ${node.unique.name} = m2 && exec sleep 1000"])
+    server.as_root("job", "run", "-", stdin=service("picky", command="/bin/sh", args=script))
+    server.as_root("node", "eligibility", "-enable", "m1")
+    remove = ("cluster", "remove", "-yes", "m2")
+    assert '"static"' in server.as_root(*remove, code=1)
+    assert '"picky" is not healthy' in server.as_root(*remove, "-leave-data", code=1)
+    assert nodes(server)["m2"]["SchedulingEligibility"] == "eligible"
+    node.restart_agent(lambda: uninstall(node, "-purge", code=1))
+
+    server.as_root("job", "stop", "picky")
+    server.as_root(*remove, "-leave-data")
+    uninstall(node)
+    assert "was removed from the cluster" in node.set_up("join", server.token(), code=1)
+
+
+def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
+    server, *_ = machines
+    form(server, role="node")
+    store_on(server, server)
+    uninstall(server)
+    form(server, role="node")
+    read = ("alloc", "exec", "-job", "store", "cat", "/data/starts")
+    wait_for("its second start", lambda: server.as_root(*read, stdin="", code=None) == "m1\nm1\n", 90)
 
 
 def test_what_a_token_has_created_is_listed_and_can_be_revoked_later(machines):

@@ -169,10 +169,10 @@ async def test_ended_allocations_are_collected_but_the_last_failed_are_kept(data
         await until(lambda: len(agent.runners) <= 3)
         last = failed[-1]
         assert last in agent.runners
-        assert len(os.listdir(data_dir / "alloc")) == len(agent.runners)
+        assert set(os.listdir(data_dir / "alloc")) == {*agent.runners, ".logs"}
         await until(lambda: all(agent._reporter.is_told(id_) for id_ in agent.runners))
         await agent.collect_all()
-        assert agent.runners == {} and os.listdir(data_dir / "alloc") == []
+        assert agent.runners == {} and os.listdir(data_dir / "alloc") == [".logs"]
 
 
 async def test_a_start_that_a_full_disk_prevents_while_it_is_called_off_ends_the_allocation(

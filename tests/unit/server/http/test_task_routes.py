@@ -17,6 +17,9 @@ from daemon.api.access import Role
 from daemon.model.base import decode, encode
 from daemon.model.errors import Unavailable
 from daemon.model.tasks import TaskState
+from daemon.node.logs.archive import LogArchive
+from daemon.node.logs.endpoints import ArchiveEndpoints
+from daemon.node.logs.retention import LogRetention
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.rpc.dispatch import handles
 from daemon.rpc.frames import STREAM_CREDIT
@@ -59,6 +62,7 @@ async def test_files_and_logs_of_a_real_node(kit, tmp_path, monkeypatch):
             meta=None,
             collect_all=None,
             traffic=None,
+            archived=ArchiveEndpoints(LogRetention(LogArchive(tmp_path, 0), {})),
         ),
     )
     tasks = {
