@@ -63,6 +63,8 @@ class LogOwnersResponse(Answer, frozen=True, kw_only=True):
     """The other jobs were purged."""
 
     owners: tuple[JobLogs, ...] = ()
+    #: logs expire only if this clock agrees with that of their node.
+    wall_ns: int = 0
 
 
 # fmt: off

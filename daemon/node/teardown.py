@@ -42,6 +42,7 @@ def tear_down(config: NodeConfig) -> Iterator[str]:
     for what, step in (
         ("containers", _remove_containers),
         ("tasks", _end_tasks),
+        ("tasks", _require_no_tasks),
         ("helper processes", _end_helpers),
         ("networks", _remove_networks),
         ("mounts", _unmount),
@@ -95,6 +96,17 @@ def _end_tasks(config: NodeConfig) -> None:
         for folder, _, _ in os.walk(Path(root, parent_name(str(directory))), topdown=False):
             with suppress(OSError):
                 os.rmdir(folder)
+
+
+def _require_no_tasks(config: NodeConfig) -> None:
+    """Containers can outlive their engine, and the tasks of a third-party driver its process."""
+    alloc_ids = {folder.name for folder in config.alloc_path.glob("*/")}
+    for process in psutil.process_iter(["environ", "name"]):
+        if (process.info["environ"] or {}).get("NOMAD_ALLOC_ID") in alloc_ids:
+            name = process.info["name"]
+            raise OSError(
+                f"process {process.pid} ({name}) still runs; start its container engine, or kill it"
+            )
 
 
 def _end_helpers(config: NodeConfig) -> None:

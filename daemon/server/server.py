@@ -249,7 +249,7 @@ class Server:
             JoinEndpoints(context, self.config, self.keyring, self.peers),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
             servers,
-            RemovalEndpoints(context, log_, self.get_leader, servers.seen),
+            RemovalEndpoints(context, log_, self.get_leader, servers),
             Recovery(log_, self.peers, record),
             *(relay, heartbeats, self.departures),
         )

@@ -18,9 +18,12 @@ from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
 from daemon.cli.with_session import with_session
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobHealth, JobType
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job
+from daemon.model.node import Node
 from daemon.model.policies import Constraint, UpdateStrategy
 
 _CHANGE_S = 60.0
@@ -55,17 +58,24 @@ def remove(
     if not id_:
         session.console.line(clean(f"{plan.name} has been removed already."))
         return
-    obstacles = plan.obstacles or (() if allow_outage else tuple(_without_a_place(session, plan)))
+    obstacles = plan.obstacles
+    unplaceable = [] if obstacles else list(_without_a_place(session, plan))
+    names = ", ".join(map("/".join, unplaceable))
+    if unplaceable and not allow_outage:
+        advice = "add a node, change or scale the jobs, or use -allow-outage"
+        obstacles += (f"the other nodes have no place for all of {names}; {advice}",)
     if plan.data_left and not leave_data:
         advice = "copy what the jobs need, and add -leave-data"
         obstacles += (f"this data would stay behind: {', '.join(plan.data_left)}; {advice}",)
     if obstacles:
         lines = [f"{plan.name} cannot be removed yet:", *(f"  - {each}" for each in obstacles)]
         raise Conflict("\n".join(map(clean, lines)))
-    if not confirm_plan(session.console, f"Removing {plan.name}", _steps(plan), yes=yes, dry_run=dry_run):
+    if not confirm_plan(
+        session.console, f"Removing {plan.name}", _steps(plan, names), yes=yes, dry_run=dry_run
+    ):
         return
     if plan.node_id and not plan.is_down:
-        _drain(session, plan)
+        _drain(session, plan, unplaceable)
         if not allow_outage:
             _require_running(session, plan)
     plan = session.call(api.REMOVAL_PLAN, id=id_)
@@ -75,11 +85,13 @@ def remove(
     session.console.lines(map(clean, _afterwards(plan)))
 
 
-def _steps(plan: RemovalPlan) -> Iterator[str]:
+def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
     if plan.jobs:
         yield f"move its services to other nodes, and wait for its batch jobs ({many(len(plan.jobs), 'job')})"
     if plan.volumes:
         yield f"move these volumes, whose jobs pause for that: {', '.join(plan.volumes)}"
+    if unplaceable:
+        yield f"stop its instances of {unplaceable}, which have no other place"
     if plan.data_left:
         yield f"leave behind {', '.join(plan.data_left)}"
     if plan.is_ingress:
@@ -93,7 +105,7 @@ def _steps(plan: RemovalPlan) -> Iterator[str]:
         yield f"remove the server {plan.server_id[:8]}, which leaves {', '.join(plan.servers)}"
 
 
-def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[str]:
+def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[tuple[str, str]]:
     """The servers have checked the jobs that move with their volumes."""
     for namespace, job_id in sorted(set(plan.jobs) - set(plan.jobs_with_data)):
         job = session.call(api.JOB_GET, id=job_id, namespace=namespace).job
@@ -105,10 +117,7 @@ def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[str]:
             session.console.warn(clean(f'cannot check whether the job "{job_id}" can move: {error}'))
             continue
         if answer.failed_tg_allocs:
-            yield (
-                f'the other nodes have no place for all of the job "{job_id}"; add a node, change or scale the job, '
-                "or use -allow-outage"
-            )
+            yield namespace, job_id
 
 
 def _elsewhere(job: Job, node_id: str) -> Job:
@@ -120,14 +129,30 @@ def _elsewhere(job: Job, node_id: str) -> Job:
     return replace(job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None)
 
 
-def _drain(session: Session, plan: RemovalPlan) -> None:
+def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str]]) -> None:
     """Without a deadline, because that would stop what cannot move. Raises: Conflict."""
+
+    def check(node: Node, allocs: list[Allocation]) -> None:
+        if node.lost:
+            raise Conflict(
+                clean(f"{plan.name} has gone down during its drain; start it, or run this command again")
+            )
+        left = {
+            (each.namespace, each.job_id)
+            for each in allocs
+            if not each.terminal and each.job_type != JobType.SYSTEM
+        }
+        is_stuck = node.drain_strategy is not None and bool(left) and left.issubset(unplaceable)
+        if is_stuck and not session.call(api.REMOVAL_PLAN, id=node.id).volumes:
+            forced = api.DrainSpec(deadline_ns=-NS_PER_S)
+            session.call(api.NODE_DRAIN, node_id=node.id, drain_spec=forced, meta={"message": _MESSAGE})
+
     spec = api.DrainSpec(deadline_ns=0, move_volumes=bool(plan.volumes))
     answer = session.call(api.NODE_DRAIN, node_id=plan.node_id, drain_spec=spec, meta={"message": _MESSAGE})
     for warning in answer.warnings:
         session.console.warn(warning)
     session.console.progress([f"Draining. To call that off: encamp node drain -disable {plan.node_id}"])
-    if drain_follow.follow(session, resolve.node(session, plan.node_id)):
+    if drain_follow.follow(session, resolve.node(session, plan.node_id), while_waiting=check):
         raise Conflict(clean(f"{plan.name} was not removed, because its drain has not completed"))
 
 

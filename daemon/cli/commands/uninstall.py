@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from daemon.agent.roles import node_config
+from daemon.agent.socket_claim import WellKnownName
 from daemon.api import catalog as api
 from daemon.cli import connect
 from daemon.cli.cluster.machine import Machine
@@ -25,7 +26,7 @@ from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.server import REMOVED
-from daemon.rpc.local_agents import answers
+from daemon.rpc.local_agents import answers, live_sockets
 from plugins import mounts
 from plugins.folder import Folder
 
@@ -71,6 +72,10 @@ def uninstall(
     data_dir = Path(config.data_dir) if config else machine.data_dir
     kept = [path for path in (data_dir, machine.config_dir) if path.exists()]
     program = None if folder or keep_program else _installation()
+    if config is None and folder is None and (sockets := live_sockets(WellKnownName(Path()).path)):
+        raise Conflict(
+            f"{machine.config_dir} has no configuration, but an agent runs at {sockets[0]}; add -dir"
+        )
     if config is not None and not force:
         _require_removed(machine, config, console)
     if purge and data_dir.exists():
@@ -159,6 +164,7 @@ def _stop(machine: Machine, config: AgentConfig, console: Console, *, is_service
     """Raises: Conflict."""
     from daemon.node.teardown import tear_down
 
+    console.progress(["Stopping the tasks and the agent ..."])
     # a running agent knows the order of the tasks, and their signals
     with suppress(EncampError), _session(machine, config, console) as session:
         while not session.call(api.AGENT_SUSPEND).is_over:

@@ -8,6 +8,7 @@ end.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.node_list import NodeStub
@@ -19,12 +20,19 @@ from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
 from daemon.cli.text import short, span
 from daemon.model.alloc import Allocation
+from daemon.model.node import Node
 
 #: seconds for tasks to stop after the drain. They may use their kill timeouts, which the servers do not know here.
 STOPPING_S = 600.0
 
 
-def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
+def follow(
+    session: Session,
+    node: NodeStub,
+    *,
+    verbose: bool = False,
+    while_waiting: Callable[[Node, list[Allocation]], None] | None = None,
+) -> int:
     """Follow until the drain is over and all moved allocations have stopped.
 
     Returns the exit code. 0: complete; 1: cancelled, or something is still stopping.
@@ -39,6 +47,8 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
         follower.say(watch.step(found, allocs := _allocs(session, node.id), time.time_ns()))
         first = first or allocs
         follower.say([Line(each, info=True) for each in moves.news(found)])
+        if while_waiting is not None:
+            while_waiting(found, allocs)
         if not watch.drained:
             services = (alloc for alloc in allocs if alloc.job_type == "service" and not alloc.terminal)
             follower.report_budget_waits((alloc.namespace, alloc.job_id) for alloc in services)

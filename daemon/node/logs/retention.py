@@ -72,30 +72,29 @@ class LogRetention:
             seen = self.changed.value
             await self.archive_ended()
             if self.archive.all() or self.archive.gaps:
-                purged = await self._purged(identity, server)
-                async with self._lock:
-                    await in_thread(self.archive.remove, purged)
-                    await in_thread(self.archive.expire, time.time_ns())
+                await self.remove_unwanted(identity, server)
             await asyncio.sleep(_PAUSE_S)
             await self.changed.wait_past(seen, _INTERVAL_S - _PAUSE_S)
 
-    async def _purged(self, identity: Identity, server: ServerPort) -> list[ArchivedLogs]:
+    async def remove_unwanted(self, identity: Identity, server: ServerPort) -> None:
+        """Remove the logs that were purged or have expired, if a server confirms that."""
         kept = [logs for logs in self.archive.all() if logs.alloc_id not in self._runners]
-        if not kept:
-            return []
         request = LogOwnersRequest(
             node_id=identity.node_id,
             secret_id=identity.secret_id,
             jobs=tuple({logs.key for logs in kept}),
-            known_index=max(logs.create_index for logs in kept),
+            known_index=max((logs.create_index for logs in kept), default=0),
         )
         try:
             answer = await server.call(NODE_LOG_OWNERS, request, timeout_s=_CALL_S)
         except EncampError as error:
             log.debug("cannot ask which logs were purged: %s", error)
-            return []
+            return
         owners = {owner.key: owner for owner in answer.owners}
-        return [logs for logs in kept if logs.key not in owners or not owners[logs.key].includes(logs)]
+        purged = [logs for logs in kept if logs.key not in owners or not owners[logs.key].includes(logs)]
+        async with self._lock:
+            await in_thread(self.archive.remove, purged)
+            await in_thread(self.archive.expire, min(time.time_ns(), answer.wall_ns))
 
 
 def _described(runner: AllocRunner) -> ArchivedLogs:

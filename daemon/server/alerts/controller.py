@@ -170,7 +170,9 @@ class AlertController(Controller):
         """Of two alerts with the same id, the later one counts."""
         state, clock = self._context.state, self._context.clock
         now_ns = clock.now_ns()
-        pool = self._pool()
+        # a removed server goes on gossiping until it is uninstalled
+        removed = {row.server_id for row in state.table("removed_nodes").values()}
+        pool = [each for each in self._pool() if each.record.id not in removed]
         alive = {each.record.name for each in pool if each.status is Status.ALIVE}
         dead = {each.record.name for each in pool if each.status is Status.FAILED} - alive
         members = self._members()

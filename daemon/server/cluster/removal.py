@@ -141,8 +141,8 @@ def is_leftover(volume: DynamicVolume) -> bool:
 def _volume_obstacle(node: Node, volume: DynamicVolume, try_move: TryMove) -> str:
     if node.lost:
         return (
-            f'it has the only copy of the volume "{volume.name}"; restore that with `encamp volume restore -lost '
-            "-force`, or give it up: stop its job, and run "
+            f'it has the only copy of the volume "{volume.name}"; start the machine, restore a backup with '
+            "`encamp volume restore -lost -force`, or give it up: stop its job, and run "
             f"`encamp volume delete -namespace {volume.namespace} -force {volume.id[:8]}`"
         )
     try:

@@ -98,4 +98,6 @@ class LogArchiveEndpoints:
             raise Unavailable("this server has not caught up with the node")
         authenticate(state, request.node_id, request.secret_id)
         owners = filter(None, (state.own_logs(*key) for key in request.jobs))
-        return api.LogOwnersResponse(owners=tuple(replace(owner, nodes={}) for owner in owners))
+        return api.LogOwnersResponse(
+            owners=tuple(replace(owner, nodes={}) for owner in owners), wall_ns=self._context.clock.wall_ns()
+        )

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict
 from daemon.model.node import Node, RemovedNode
-from daemon.model.server import ServerHealth
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster import removal
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.state.commands import NodePurge, VolumesForget
@@ -29,7 +29,7 @@ class RemovalEndpoints:
         context: ServerContext,
         log_: Log,
         leader: Callable[[], Leader],
-        servers: Callable[[], Sequence[ServerHealth]],
+        servers: ServerEndpoints,
     ) -> None:
         self._context = context
         self._log = log_
@@ -37,7 +37,7 @@ class RemovalEndpoints:
         self._servers = servers
 
     def _plan(self, text: str) -> api.RemovalPlan:
-        state, servers = self._context.state, self._servers()
+        state, servers = self._context.state, self._servers.seen()
         if state.feature_level < NodePurge.newer["removed"]:
             raise Conflict(
                 "this needs encamp 0.5 on all servers; upgrade them, or remove a dead one with "
@@ -54,6 +54,8 @@ class RemovalEndpoints:
     @handles(api.MACHINE_REMOVE)
     async def remove(self, request: api.RemoveRequest, call: Call) -> api.Empty:
         """The server goes last, because the request may have come through it. Raises: NotFound, Conflict."""
+        if server_id := self._plan(request.id).server_id:
+            await self._servers.require_quorum_without(server_id)
         plan = self._plan(request.id)
         reasons = [*plan.obstacles]
         if left := [*plan.volumes, *(job_id for _, job_id in plan.jobs)]:

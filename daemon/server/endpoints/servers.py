@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
@@ -9,11 +10,12 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.server import ServerHealth, ServerRecord
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.autopilot.controller import remove_server
-from daemon.server.cluster.health import ALIVE, server_health
+from daemon.server.cluster.health import ALIVE, FAILED, server_health
 from daemon.server.cluster.member import MemberInfo, health_of
 from daemon.server.cluster.removal import quorum_obstacle
 from daemon.server.context import ServerContext
@@ -22,6 +24,8 @@ from daemon.state.commands.cluster import AutopilotConfigSet
 from gossip import Status
 
 log = logging.getLogger("encamp.server")
+
+_FRESH_S = 1.0
 
 
 class ServerEndpoints:
@@ -111,11 +115,23 @@ class ServerEndpoints:
     async def remove(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:
         """Remove a server from the cluster, unless the others could not continue without it."""
         server = self._find(request.id, is_leaving=True)
-        if why := quorum_obstacle(self.seen(), server):
-            raise Conflict(f"server {server.id} was not removed: {why}", id=server.id)
+        await self.require_quorum_without(server.id)
         await remove_server(self._context, self._log, server.id)
         log.warning("server %s (%s) was removed by an operator", server.id, server.name)
         return api.PeerResponse(index=self._context.state.index, server=server)
+
+    async def require_quorum_without(self, server_id: str) -> None:
+        """Waits for new heartbeats, because a server that has just died still counts as alive. Raises: Conflict."""
+        await asyncio.sleep(2 * _FRESH_S)
+        servers = [
+            each
+            if each.leader or each.last_contact_ns < _FRESH_S * NS_PER_S
+            else replace(each, status=FAILED)
+            for each in self.seen()
+        ]
+        for server in servers:
+            if server.id == server_id and (why := quorum_obstacle(servers, server)):
+                raise Conflict(f"server {server_id} was not removed: {why}", id=server_id)
 
     @handles(api.RAFT_TRANSFER)
     async def transfer(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:

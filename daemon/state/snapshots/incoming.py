@@ -15,10 +15,12 @@ from msgspec.structs import replace
 from daemon.model.acl import SealedToken
 from daemon.model.authority import HTTPS, HTTPS_SINCE
 from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.log_archive import LOG_ARCHIVE_SINCE
 from daemon.model.variable import RootKey
 from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import RestoreEnd
+from daemon.state.job_logs import keep_log_owners
 from daemon.state.key_table import KeyTable
 from daemon.state.routes import Routes
 from daemon.state.snapshots.kept import keep_present
@@ -96,6 +98,8 @@ class Incoming:
             _keep_https_root(old, new)
             _keep_what_was_sent(old, new)
             _keep_ingress(old, new)
+        if new.cluster_id == old.cluster_id and old.feature_level >= LOG_ARCHIVE_SINCE:
+            keep_log_owners(old, new)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new)

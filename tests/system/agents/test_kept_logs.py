@@ -116,6 +116,23 @@ def test_the_id_of_a_collected_job_is_no_prefix_of_another(make_agent):
     wait_for("their deletion", lambda: not on_disk(agent, "^output"), 90)
 
 
+def test_a_restore_neither_deletes_newer_logs_nor_shows_those_of_another_namespace(make_agent, tmp_path):
+    agent = start(make_agent)
+    at, snapshot = ("-namespace", "team"), str(tmp_path / "state.snap")
+    agent.run("namespace", "apply", "team")
+    finish(agent, "a", batch("a", "echo first"), *at)
+    collect(agent)
+    agent.run("operator", "snapshot", "save", snapshot)
+    agent.run("namespace", "delete", "team")
+    agent.run("namespace", "apply", "team")
+    finish(agent, "a", batch("a", "echo second"), *at)
+    finish(agent, "newer", batch("newer", "echo kept"))
+    agent.run("operator", "snapshot", "restore", "-yes", snapshot)
+    assert agent.run("job", "logs", *at, "-all", "a", check=False).stdout == ""
+    wait_for("the deletion", lambda: not on_disk(agent, "^second"), 90)
+    assert words(agent, "-all", "newer") == ["kept"]
+
+
 def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent):
     agent = start(make_agent, "log_archive_mb = 3")
     finish(agent, "quiet", batch("quiet", "echo precious"))

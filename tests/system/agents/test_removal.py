@@ -1,6 +1,7 @@
 """Machines and users leave a cluster with one command each."""
 
 import json
+import subprocess
 
 import psutil
 import pytest
@@ -118,10 +119,23 @@ def test_a_node_stays_until_nothing_needs_it(machines):
     assert "was removed from the cluster" in node.set_up("join", server.token(), code=1)
 
 
+def test_a_service_without_another_place_stops_only_if_that_is_allowed(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", "m1")
+    server.as_root("job", "run", "-", stdin=service("only", command="/bin/sleep", args='["1000"]'))
+    assert "no place for all of default/only" in server.as_root("cluster", "remove", "-yes", "m2", code=1)
+    server.as_root("cluster", "remove", "-yes", "-allow-outage", "m2")
+    assert list(nodes(server)) == ["m1"]
+
+
 def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     server, *_ = machines
     form(server, role="node")
     store_on(server, server)
+    alloc = next(server.dir.glob("data/alloc/*-*"))
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, env={"NOMAD_ALLOC_ID": alloc.name}) as survivor:
+        assert f"process {survivor.pid}" in uninstall(server, "-purge", code=1)
     uninstall(server)
     form(server, role="node")
     read = ("alloc", "exec", "-job", "store", "cat", "/data/starts")

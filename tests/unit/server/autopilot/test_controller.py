@@ -129,6 +129,8 @@ async def test_removing_never_takes_the_majority(network: Network) -> None:
     leader = await network.leader()
     alive, dead = (host for host in hosts if host is not leader)
     dead.is_cut = True
+    with pytest.raises(Conflict, match="remove the dead ones first"):
+        await leader.call(api.RAFT_REMOVE_PEER, api.PeerRequest(id=alive.id))
     await until("it to count as failed", lambda: _status(leader, dead) == "failed")
     with pytest.raises(Conflict, match="remove the dead ones first"):
         await leader.call(api.RAFT_REMOVE_PEER, api.PeerRequest(id=alive.id))
