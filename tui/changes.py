@@ -67,7 +67,7 @@ def run(app: Host, action: Action, targets: Sequence[Target], done: Callable[[],
                     output = await _output(app, argv, target.get("namespace", ""))
             except EncampError as error:
                 before = f"{number} of {len(targets)} are done, then: " if len(targets) > 1 else ""
-                app.toast(f"{before}{error}", is_error=True)
+                app.toast(f"{before}{action.label}: {error}", is_error=True)
                 return
         done()
         app.toast(_last_line(output if len(targets) == 1 else "", action.label))
@@ -108,7 +108,7 @@ async def run_with_input(app: Host, action: Action, target: Target) -> None:
                 output = await app.runner.read(prepared[1], target.get("namespace", ""))
             app.toast(_last_line(output, action.label))
     except EncampError as error:
-        app.toast(str(error), is_error=True)
+        app.toast(f"{action.label}: {error}", is_error=True)
 
 
 async def _scale(app: Host, target: Target) -> Prepared:

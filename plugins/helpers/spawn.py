@@ -66,8 +66,11 @@ async def attached(
                 yield process
         finally:
             process.stdin.close()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(process.wait(), end_s)
-            with suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
+            try:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(process.wait(), end_s)
+            finally:
+                # a closing scope cancels again before `end_s` is over
+                with suppress(ProcessLookupError):
+                    process.kill()
+                await process.wait()
