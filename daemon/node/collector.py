@@ -27,6 +27,9 @@ from plugins.syscalls import malloc_trim
 log = logging.getLogger("encamp.node")
 #: a runner has reference cycles. By its own thresholds, Python would keep over a thousand removed ones in memory.
 _UNCOLLECTED_MAX = 200
+#: an archive of this size must make room before a task has filled the disk.
+_LARGE_ARCHIVE_BYTES = 4 << 20
+_DISK_CHECK_S = 2.0
 
 
 class Collector:
@@ -71,8 +74,11 @@ class Collector:
     async def run(self) -> None:
         """Collect for ever: at regular intervals, and after `wake`."""
         while True:
+            interval_s = self._limits.gc_interval_s
+            if self._logs.archive.used_bytes >= _LARGE_ARCHIVE_BYTES:
+                interval_s = min(interval_s, _DISK_CHECK_S)
             try:
-                await asyncio.wait_for(self._woken.wait(), self._limits.gc_interval_s)
+                await asyncio.wait_for(self._woken.wait(), interval_s)
             except TimeoutError:
                 pass  # the interval is over
             self._woken.clear()

@@ -153,8 +153,8 @@ def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent)
 @pytest.mark.root
 def test_logs_go_when_the_disk_fills(make_agent, tmp_path):
     with disk(tmp_path / "agent/data/alloc", 600) as small:
-        agent = start(make_agent, 'gc_interval = "200ms"')
-        finish(agent, "a", batch("a", "echo output"))
+        agent = start(make_agent, 'gc_interval = "1h"')
+        finish(agent, "a", batch("a", "yes output$(printf %01000d 0) | head -n 5000"))
         collect(agent)
         assert on_disk(agent, "^output")
         small.fill()
