@@ -96,6 +96,8 @@ def uninstall(
             Path("/etc/default/encamp").unlink(missing_ok=True)
     elif kept:
         console.line(f"The data and the keys stay in {' and '.join(map(str, kept))}.")
+    if purge and config is not None and (state := node_config(config, data_dir).state_path).exists():
+        console.warn(f"the state_dir {state} stays; delete it before this machine joins a cluster again")
     if purge and Path(saved := contexts_path(os.environ)).exists():
         console.line(f"Your contexts stay in {saved}, with their tokens.")
     if program is not None:

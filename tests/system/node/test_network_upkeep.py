@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -253,7 +254,7 @@ def test_allocations_that_come_and_go_together_share_the_runs_of_programs(tmp_pa
         assert f"tcp . {21000 + number} : {network.address} . 80" in rules
     runs.clear()
     made.detach(wanted)
-    assert runs == ["ip", "nft"]
+    assert runs == ["ip", "nft", *(["conntrack"] if shutil.which("conntrack", path=programs._PATH) else [])]
     assert left()[0] == ["lo", "encamp", port_name(A)]
     assert not list(NAMESPACES.glob(f"encamp-{B}-*"))
     assert "21000" not in run("nft", "list", "map", "ip", "encamp-nat", "everywhere")
