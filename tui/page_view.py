@@ -331,6 +331,8 @@ class PageView(Screen[None]):
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
         elif by_id(id_).needs == "host_volume":
             self.app.run_worker(self._change_volume(id_, self.target), group="actions")
+        elif any(by_id(id_).needs not in target for target in self.targets):
+            self.app.toast(f"cannot {by_id(id_).label}: some marked rows are of another kind", is_error=True)
         else:
             (changes.drain if id_ == "drain" else changes.run)(self.app, by_id(id_), self.targets, done)
 

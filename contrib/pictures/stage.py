@@ -325,7 +325,7 @@ class StageRunner:
             task_states={name: TaskState(state=TaskStateName.RUNNING) for name in self.tasks},
         )
         regions = (Region(name="asia", servers=3, alive=2), Region(name="europe", servers=3, alive=3))
-        return {
+        known = {
             SERVER_MEMBERS.name: _servers(),
             REGION_LIST.name: REGION_LIST.response(regions=regions),
             ALERT_LIST.name: ALERT_LIST.response(
@@ -336,7 +336,10 @@ class StageRunner:
             JOB_GET.name: JOB_GET.response(job=self.job),
             JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
-        }[method.name]
+        }
+        if method.name not in known and method.name.endswith("List"):
+            return method.response()
+        return known[method.name]
 
     async def pages(self, method: Operation[Any, Any], namespace: str = "") -> list[Any]:
         """A list of one page."""
