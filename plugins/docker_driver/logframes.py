@@ -27,6 +27,8 @@ HEADER_BYTES: Final = 8
 #: the engine's largest message; a longer line comes in pieces.
 MESSAGE_BYTES: Final = 16_384
 MAX_FRAME_BYTES: Final = 2**20
+#: with a terminal, the engine's own errors are lines without a time.
+_COMPLAINT: Final = b"Error grabbing logs: "
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
 
 
@@ -143,7 +145,11 @@ class LineReader:
             if not end and len(self._rest) < longest:
                 break
             end = end or longest
-            messages.append(_message("stdout", bytes(self._rest[:end])))
+            line = bytes(self._rest[:end])
+            if line.startswith(_COMPLAINT):
+                self.complaints.append(line.decode(errors="replace").strip())
+            else:
+                messages.append(_message("stdout", line))
             del self._rest[:end]
         return messages
 

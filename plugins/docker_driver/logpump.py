@@ -5,6 +5,9 @@ the agent or the engine was down. It writes the bytes first and then the positio
 stays open. A kill between the two repeats one batch (64 KiB at most), and loses nothing. Output that the engine has
 deleted before it was read is lost; the task's events report this if it can be detected.
 
+A full disk or a power loss can leave a torn record in the engine's file, at which every read from the beginning fails.
+The pump then asks for ever fewer of the last messages, which the engine finds from the end, until a read succeeds.
+
 Not here: the format of a stream (logframes).
 """
 
@@ -44,6 +47,9 @@ TELL_AGAIN_S: Final = 600.0
 #: how long a pump that is closed waits for the write in progress.
 LAST_WRITE_S: Final = 5.0
 NO_READING_STATUS: Final = (500, 501)
+#: the most messages that are asked for behind a torn record.
+TAIL_MAX: Final = 65_536
+GAP_LINE: Final = b"\n[encamp: output is missing here, because the container engine has lost it]\n"
 
 
 async def _ring(stream: EngineStream, bell: asyncio.Event) -> None:
@@ -106,6 +112,9 @@ class LogPump:
         self._ended = asyncio.Event()
         self._stream: EngineStream | None = None
         self._abandoned = False
+        #: None: read all that the engine has; otherwise only so many messages at the end.
+        self._tail: int | None = None
+        self._has_complained = False
         self._told_s: dict[str, float] = {}
         self._file = PositionFile(position)
         self._files: dict[StreamName, RotatingFile] = {}
@@ -138,7 +147,11 @@ class LogPump:
             while True:
                 resume = Resume(position)
                 try:
+                    self._has_complained = False
                     await self._copy(resume)
+                    if self._try_shorter_tail(has_advanced=resume.position != position):
+                        position = resume.position
+                        continue
                     if not self._abandoned and not await self._is_running():
                         return
                     self._abandoned = False
@@ -160,6 +173,19 @@ class LogPump:
         finally:
             self.close()
 
+    def _try_shorter_tail(self, *, has_advanced: bool) -> bool:
+        """Choose what the next read asks for. True: the engine has failed, and that read may succeed."""
+        if not self._has_complained or (self._tail == 0 and not has_advanced):
+            self._tail = None
+            return False
+        if has_advanced:
+            self._tail = None
+        elif self._tail is None:
+            self._tail = TAIL_MAX
+        else:
+            self._tail //= 2
+        return True
+
     async def _is_running(self) -> bool:
         state = (await self.engine.inspect(self.container)).get("State", {})
         return bool(state.get("Running"))
@@ -168,7 +194,7 @@ class LogPump:
         """Copy everything from the position to the container's end, or until the stream breaks."""
         if self._ended.is_set():
             await self._read(resume, follow=False)
-        elif await self.engine.follows_rotation():
+        elif self._tail is not None or await self.engine.follows_rotation():
             await self._read(resume, follow=True)
         else:
             await self._read_on_bell(resume)
@@ -207,6 +233,8 @@ class LogPump:
         since = resume.position.since()
         if since:
             query["since"] = since
+        if self._tail is not None:
+            query["tail"] = self._tail
         path = f"/containers/{self.container}/logs"
         return self.engine.stream("GET", path, query=query, answer_timeout_s=None)
 
@@ -224,6 +252,8 @@ class LogPump:
                 if not chunk and messages and (self._abandoned or await self._is_running()):
                     return  # the connection broke inside a line, which will come again
                 fresh = again.accept(messages)
+                if again.gap:
+                    await self._store({messages[0].stream: GAP_LINE}, Resume(resume.position))
                 self._tell_losses(again, reader.complaints)
                 resume.position = again.position
                 if fresh:
@@ -243,6 +273,7 @@ class LogPump:
             )
             resume.gap = None
         for complaint in complaints:
+            self._has_complained = True
             self._tell(complaint, f"The engine cannot return all output of the task: {complaint}")
         complaints.clear()
 
@@ -284,7 +315,7 @@ class LogPump:
                     files_max=self.logs.max_files,
                     file_max_bytes=self.logs.max_file_size_mb * MIB,
                 )
-            self._files[name].write(fresh[name], resume.times[name])
+            self._files[name].write(fresh[name], resume.times.get(name, []))
             del fresh[name]
         self._file.store(resume.position)
 

@@ -32,6 +32,12 @@ pytestmark = [pytest.mark.docker]
 END_S = 30.0
 
 
+async def until(condition):
+    async with asyncio.timeout(END_S):
+        while not condition():
+            await asyncio.sleep(0.02)
+
+
 def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as server:
         return int(server.getsockname()[1])
@@ -305,6 +311,29 @@ async def test_output_that_the_engine_has_thrown_away_is_an_event(
     async with asyncio.timeout(END_S):
         while "Output is missing between" not in drivers.events.text():
             await asyncio.sleep(0.02)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("tty", [False, True])
+async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty):
+    task = make_task("i=0; while :; do i=$((i+1)); echo line$i; sleep 0.02; done", config={"tty": tty})
+    first = drivers.make()
+    handle = await first.start(task)
+    await until(lambda: "line5" in log_text(task))
+    await first.close()
+    root = Path(client.info()["DockerRootDir"])
+    (file,) = root.glob(f"containers/{handle.state['container_id']}/local-logs/container.log")
+    with file.open("ab") as log:
+        log.write((900).to_bytes(4, "big") + b"torn")
+    size = file.stat().st_size
+    await until(lambda: file.stat().st_size > size + 4000)
+
+    await drivers.make().recover(handle)
+    await until(lambda: "line300" in log_text(task))
+    lines = log_text(task).splitlines()
+    assert sum("output is missing here" in line for line in lines) == 1
+    numbers = [int(line[4:]) for line in lines if line.startswith("line")]
+    assert numbers == sorted(set(numbers))
 
 
 @pytest.mark.parametrize("tty", [False, True])
