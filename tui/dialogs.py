@@ -58,6 +58,10 @@ class Confirm(Dialog[bool]):
             yield Static(Text(f"\n{self._question}\n", "bold"))
             yield Static(_answers(("y", "yes"), ("any other key", "no")))
 
+    def on_mount(self) -> None:
+        """Nobody has read the question yet, and some terminals send pasted text as keys."""
+        self.app.keyboard.drop_waiting()
+
     def on_key(self, event: Key) -> None:
         """Any key that is not a yes is a no. The page below gets neither it nor the rest of the word."""
         event.stop()

@@ -50,6 +50,10 @@ class Keyboard:
             self._app.run_worker(self._deliver(), group="keyboard")
         return True
 
+    def drop_waiting(self) -> None:
+        """Discard the input that has arrived so far."""
+        self._waiting.clear()
+
     def drop_rest_of_answer(self, first: Key) -> None:
         """Discard what was typed together with an answer, and the rest of "yes" or "no" and Enter when it follows."""
         self._rest = {"y": ["e", "s", "enter"], "n": ["o", "enter"]}.get(first.key.lower(), [])

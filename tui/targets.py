@@ -18,11 +18,19 @@ _NAMED = {"namespaces": "scope", "pools": "pool", "quotas": "quota"} | {
 
 def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
     """What to ask before; "" for nothing."""
-    if len(targets) == 1 or not action.asks:
-        return action.asks.format_map({"name": "it", **targets[0]})
-    names = ", ".join(target.get("name", "") for target in targets[:NAMED_MAX])
+    if not action.asks:
+        return ""
+    if len(targets) == 1:
+        return action.asks.format_map({"name": "it", **targets[0]}) + _namespace_of(targets[0])
+    names = ", ".join(target.get("name", "") + _namespace_of(target) for target in targets[:NAMED_MAX])
     rest = len(targets) - NAMED_MAX
     return f"For each of these {len(targets)}: {action.label}?\n\n{names}{f' and {rest} more' if rest > 0 else ''}"
+
+
+def _namespace_of(target: Mapping[str, str]) -> str:
+    """Objects of two namespaces may have the same name."""
+    namespace = target.get("namespace", "")
+    return "" if namespace in ("", "default") else f" (namespace {namespace})"
 
 
 def target_of(table: str, row: Mapping[str, Any]) -> dict[str, str]:

@@ -23,7 +23,8 @@ _OTHER_SCREEN, _FIRST_SCREEN = "\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H", "\x1b[?25h\x
 @click.pass_context
 def tui(context: click.Context, read_only: bool) -> None:
     """Open the terminal UI to watch and manage the cluster. `?` lists the keys, `ctrl+c` quits."""
-    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+    # Textual draws on standard error
+    if not (sys.stdin.isatty() and sys.stdout.isatty() and sys.stderr.isatty()):
         raise InvalidInput(
             "the terminal UI needs a terminal; `encamp job status` and the other commands do not"
         )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from textual.events import Key
 from textual.keys import _character_to_key
@@ -42,7 +44,8 @@ async def test_a_word_and_enter_are_one_answer(word, stopped, together, monkeypa
 
 async def test_nothing_that_comes_with_an_answer_reaches_the_page():
     async with stage(first="jobs") as hands:
-        await burst(hands, *"KnopeKy")
+        await hands.press("K")
+        await burst(hands, *"nopeKy")
         assert not stops(hands) and hands.app.screen.heading == "Jobs"
 
 
@@ -65,8 +68,20 @@ async def test_menus_prompts_and_pages_get_their_own_keys(keys, heading):
 
 async def test_an_action_is_for_the_row_that_was_selected_at_its_key():
     async with stage(first="jobs") as hands:
-        await burst(hands, *"jjKy")
+        await burst(hands, *"jjKjj")
+        await hands.press("y")
         assert stops(hands) == ["images"]
+
+
+@pytest.mark.parametrize("keys", [[*"Ky"], [*"Kyes", "enter"], [*"S9", "enter", "y"], [*"4D", "enter", "y"]])
+async def test_text_that_a_terminal_pastes_as_keys_confirms_nothing(keys):
+    async with stage(first="jobs") as hands:
+        send(hands, *keys)
+        await asyncio.sleep(
+            5
+        )  # sleep: virtual time; the action waits for its answer, so the UI never settles
+        assert isinstance(hands.app.screen, Confirm)
+        assert not [words for words in hands.app.runner.ran if words[1] in ("stop", "scale", "drain")]
 
 
 async def test_a_double_click_chooses_once():

@@ -130,8 +130,8 @@ def test_an_unexpected_error_of_the_view_stream_is_shown(monkeypatch):
 
 @pytest.mark.parametrize(("on_mount", "code"), [(lambda app: app.exit(), 0), (lambda app: 1 / 0, 1)])
 def test_the_exit_code_says_whether_the_ui_crashed(on_mount, code, monkeypatch, capsys):
-    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    for stream in (sys.stdin, sys.stdout, sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: True)
     monkeypatch.setattr("gc.freeze", lambda: None)
     monkeypatch.setattr(Tui, "on_mount", on_mount)
     monkeypatch.setattr(Tui, "run", lambda app: asyncio.run(app.run_async(headless=True)))

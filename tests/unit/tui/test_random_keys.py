@@ -182,6 +182,9 @@ async def test_random_keys_while_the_agent_comes_and_goes(seed, monkeypatch, tmp
             if chance.random() < 0.2:
                 outages.toggle(hands.app)
             await burst(hands.app, [key(each) for each in chance.choices([*KEYS, *"Wimmmy"], k=8)])
+            # keys that come with a question do not answer it
+            if isinstance(hands.app.screen, Confirm) and chance.random() < 0.5:
+                await burst(hands.app, [key("y")])
             assert hands.app._exception is None
     assert not witness.unconfirmed
 

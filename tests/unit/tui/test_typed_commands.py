@@ -55,9 +55,11 @@ async def test_neither_reloading_nor_leaving_affects_it(line, code, result):
 async def test_it_is_interrupted_only_after_a_question():
     async with stage() as hands:
         app, command = hands.app, Slow(hands.app)
-        await press(app, ":", *"apply", "enter", "ctrl+x", "n")
+        await press(app, ":", *"apply", "enter", "ctrl+x")
+        await press(app, "n")
         assert "running: apply" in seen(app)
-        await press(app, "ctrl+x", "y")
+        await press(app, "ctrl+x")
+        await press(app, "y")
         assert "interrupted: apply" in seen(app)
         assert not command.finished
 
