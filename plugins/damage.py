@@ -24,7 +24,7 @@ def damage(site: Path = _SITE) -> str:
     for info in site.glob("encamp-[0-9]*.dist-info"):
         with suppress(OSError, ValueError):
             found += _changed_files(site, (info / "RECORD").read_text(errors="replace"))
-            found += _wrong_libraries(site, (info / "METADATA").read_text(errors="replace"))
+            found += wrong_libraries(site, (info / "METADATA").read_text(errors="replace"))
     return f"another package has damaged encamp's installation: {'; '.join(found[:5])}" if found else ""
 
 
@@ -41,7 +41,8 @@ def _changed_files(site: Path, record: str) -> Iterator[str]:
             yield f"{name} was replaced"
 
 
-def _wrong_libraries(site: Path, metadata: str) -> Iterator[str]:
+def wrong_libraries(site: Path, metadata: str) -> Iterator[str]:
+    """The requirements in a package's metadata that the installed versions do not meet."""
     folders = (info.stem.partition("-") for info in site.glob("*.dist-info"))
     versions = {_normalized(name): version for name, _, version in folders}
     for name, bounds in re.findall(r"(?m)^Requires-Dist: ([\w.-]+) ?([^;\n]*)$", metadata):

@@ -11,6 +11,8 @@ from pathlib import Path
 import msgspec
 
 MANIFEST = "encamp-plugin.json"
+#: the folder of programs of the plugin that this process hosts.
+_own_programs: list[str] = []
 
 
 class Manifest(msgspec.Struct, frozen=True):
@@ -41,5 +43,12 @@ def activate(folder: Path) -> None:
     """Let this process and its children prefer the folder's libraries to those that are not imported yet."""
     sys.path.insert(0, str(folder))
     site.addsitedir(str(folder))
+    if (folder / "bin").is_dir():
+        _own_programs.append(str(folder / "bin"))
     for name, first in (("PYTHONPATH", folder), ("PATH", folder / "bin")):
         os.environ[name] = os.pathsep.join(filter(None, (str(first), os.environ.get(name))))
+
+
+def with_own_programs(path: str) -> str:
+    """A task's search path, after the programs of the plugin's dependencies."""
+    return os.pathsep.join([*_own_programs, path])

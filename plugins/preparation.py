@@ -17,8 +17,6 @@ from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.kill import kill_members
 
 T = TypeVar("T")
-#: apart from the loop's own threads, which slow drivers would use up.
-_THREADS = ThreadPoolExecutor(32, "prepare")
 #: the preparation that this thread works for.
 current: ContextVar[Preparation | None] = ContextVar("preparation", default=None)
 
@@ -45,7 +43,11 @@ class Preparation:
             raise DriverError("the task was stopped")
 
     async def run(self, work: Callable[[], object]) -> None:
-        await asyncio.wrap_future(_THREADS.submit(self._work, work))
+        """In a thread of its own: in a pool, slow preparations would hold back the starts of all other tasks."""
+        thread = ThreadPoolExecutor(1, "prepare")
+        result = thread.submit(self._work, work)
+        thread.shutdown(wait=False)
+        await asyncio.wrap_future(result)
 
     def close(self) -> None:
         """A thread cannot be killed, but the programs that it waits for can."""

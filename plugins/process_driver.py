@@ -22,7 +22,7 @@ from typing import Any, ClassVar, cast
 
 import msgspec
 
-from plugins import configblock
+from plugins import configblock, packages
 from plugins.cgroups.layout import Limits, plan
 from plugins.driver import (
     PROGRESS,
@@ -149,7 +149,10 @@ class ProcessDriver(SupervisedDriver):
             )
         changes_user = is_root and bool(task.user)
         env = dict(task.env if command.env is None else command.env)
-        path = env.get("PATH") or DEFAULT_PATH
+        usual_path = env.get("PATH") or DEFAULT_PATH
+        path = packages.with_own_programs(usual_path)
+        if path != usual_path:
+            env["PATH"] = path
         program = find_program(command.argv[0], task.task_dir, path)
         machine = self.supervisor.machine
         if command.limit_memory and (machine is None or "memory" not in machine.controllers):

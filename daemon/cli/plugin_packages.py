@@ -6,14 +6,15 @@ Theory: pip fills a hidden folder, which replaces the plugin's only when the plu
 from __future__ import annotations
 
 import fcntl
+import os
 import re
 import shutil
 import subprocess
 import sys
 import zipfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
-from importlib.metadata import PathDistribution, version
+from importlib.metadata import PathDistribution, entry_points, version
 from pathlib import Path
 
 import msgspec
@@ -24,11 +25,19 @@ from plugins import mounts, packages
 from plugins.cache import make_readable
 from plugins.folder import Folder
 from plugins.hosts.descriptions import PluginProcessError, descriptions, load_from
-from plugins.manager import BUILT_IN, installed_points
+from plugins.manager import BUILT_IN
 from plugins.python_command import python_command
 from plugins.spec import ENTRY_POINT_GROUP
 
 _PIP_S = 3600.0
+#: with relative paths only, because an upgrade of encamp copies the plugin's folder.
+_SCRIPT = """\
+#!/bin/sh
+script=$(readlink -f "$0")
+plugin=${script%/bin/*}
+export PYTHONPATH="$plugin${PYTHONPATH:+:$PYTHONPATH}"
+exec "${plugin%/share/encamp/plugins/*}/bin/python3" -P "$plugin/.scripts/${script##*/}" "$@"
+"""
 
 
 def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packages.Manifest]:
@@ -36,6 +45,7 @@ def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packa
     with _workplace() as work:
         staged = work / "new"
         _run_pip(requirement, wheel_folders, staged)
+        _wrap_scripts(staged)
         name, manifest = _requested(staged)
         folder = packages.root_of() / name
         _check(staged, manifest, folder)
@@ -58,13 +68,30 @@ def remove(name: str) -> packages.Manifest:
     if folder not in known:
         if name in BUILT_IN:
             raise Conflict(f"the plugin {name!r} is a part of encamp, and cannot be removed")
-        if (point := installed_points().get(name)) is not None and point.dist is not None:
-            command = f"{sys.prefix}/bin/python3 -m pip uninstall {point.dist.name}"
-            raise Conflict(f"the plugin {name!r} was installed with pip; remove it with `{command}`")
+        if commands := pip_removals([name]):
+            raise Conflict(f"the plugin {name!r} was installed with pip; remove it with `{commands[0]}`")
         raise NotFound(f"no plugin {name!r} is installed; `encamp plugin list` shows all")
     with _workplace() as work:
         folder.rename(work / "old")
+        # going back to an earlier version must not bring the plugin back
+        for number, copy in enumerate(_copies_in_other_versions(folder.name)):
+            copy.rename(work / f"copy-{number}")
     return known[folder]
+
+
+def _copies_in_other_versions(package: str) -> list[Path]:
+    versions = Path(sys.prefix).resolve().parent
+    if versions.name != "versions" or not versions.with_name("current").is_symlink():
+        return []
+    copies = (packages.root_of(home) / package for home in versions.glob("[!.]*"))
+    return [copy for copy in copies if copy.exists()]
+
+
+def pip_removals(names: Collection[str]) -> list[str]:
+    """The commands that remove the packages of pip that have one of these plugins."""
+    points = (point for point in entry_points(group=ENTRY_POINT_GROUP) if point.name in names)
+    found = sorted({point.dist.name for point in points if point.dist is not None})
+    return [f"{sys.prefix}/bin/python3 -m pip uninstall {name}" for name in found]
 
 
 @contextmanager
@@ -100,12 +127,14 @@ def _run_pip(requirement: str, wheel_folders: Sequence[Path], target: Path) -> N
     shared = {"encamp": encamp.__version__, "msgspec": version("msgspec"), "pluggy": version("pluggy")}
     stand_ins = [_empty_wheel(target.parent, *each) for each in shared.items()]
     options = ["--target", str(target), "--no-input", "--no-warn-conflicts", "--root-user-action=ignore"]
-    options += ["--disable-pip-version-check", "--no-cache-dir", "--quiet"]
+    options += ["--disable-pip-version-check", "--no-cache-dir", "--no-user", "--quiet"]
     if wheel_folders:
         options += ["--no-index", *(f"--find-links={folder}" for folder in wheel_folders)]
     words = python_command("pip", "install", *options, "--", requirement, *stand_ins)
     try:
-        subprocess.run(words, stdout=sys.stderr, check=True, timeout=_PIP_S)
+        # the next command empties that folder, even if this one is killed
+        environment = os.environ | {"TMPDIR": str(target.parent)}
+        subprocess.run(words, stdout=sys.stderr, env=environment, check=True, timeout=_PIP_S)
     except subprocess.SubprocessError:
         versions = ", ".join(map(" ".join, shared.items()))
         raise Conflict(
@@ -114,6 +143,23 @@ def _run_pip(requirement: str, wheel_folders: Sequence[Path], target: Path) -> N
         ) from None
     for name, number in shared.items():
         shutil.rmtree(target / f"{name}-{number}.dist-info")
+
+
+def _wrap_scripts(staged: Path) -> None:
+    """Let the packages' console scripts find the plugin's libraries, whoever starts them."""
+    originals = staged / ".scripts"
+    for script in sorted(staged.glob("bin/*")):
+        if script.is_file() and _is_python(script):
+            originals.mkdir(exist_ok=True)
+            script.rename(originals / script.name)
+            script.write_text(_SCRIPT)
+            script.chmod(0o755)
+
+
+def _is_python(script: Path) -> bool:
+    """pip names this interpreter in the first line or, if its path is long, in the second."""
+    with script.open("rb") as file:
+        return file.read(2) == b"#!" and os.fsencode(Path(sys.prefix, "bin", "python")) in file.read(4096)
 
 
 def _empty_wheel(folder: Path, name: str, number: str) -> str:

@@ -64,6 +64,14 @@ def main(argv: list[str]) -> int:
     except PluginError as error:
         sys.stderr.write(f"{error}\n")
         return UNUSABLE_STATUS
+    if staged:
+        from plugins.hosts.doctor import ConstructorError, try_constructors
+
+        try:
+            asyncio.run(try_constructors(plugins))
+        except ConstructorError as error:
+            sys.stderr.write(f"{' '.join(str(error).split())}\n")
+            return UNUSABLE_STATUS
     if number == "describe":
         os.write(out, msgspec.json.encode(description_of(plugins)) + b"\n")
         return 0

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import tempfile
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import msgspec
@@ -21,20 +24,51 @@ from plugins.supervisor.client import SupervisorClient
 _LIMIT_S = 5.0
 
 
-async def examine(plugins: PluginManager) -> list[Finding]:
-    """Look at all that the loaded plugin brings."""
-    found = []
+class ConstructorError(Exception):
+    """The object of a driver cannot be made."""
+
+
+@asynccontextmanager
+async def _temporary_node() -> AsyncIterator[tuple[Path, SupervisorClient]]:
     with tempfile.TemporaryDirectory(prefix="encamp-doctor-") as place:
         supervisor = await SupervisorClient.ensure(Path(place) / "supervisor")
         try:
-            for kind in plugins.drivers().values():
-                found.append(await _driver(kind, Path(place), supervisor))
-            for probe in plugins.fingerprinters():
-                found.append(await _probe(probe, Path(place)))
-            for name, devices in plugins.devices().items():
-                found.append(await _devices(name, devices))
+            yield Path(place), supervisor
         finally:
             await supervisor.shutdown(force=True)
+
+
+def _construct(kind: type[Driver], place: Path, supervisor: SupervisorClient) -> Driver:
+    """Raises: ConstructorError."""
+    data_dir = place / kind.name
+    data_dir.mkdir()
+    context = DriverContext(
+        node_id="doctor", node_name="doctor", data_dir=data_dir, dev=True, supervisor=supervisor
+    )
+    try:
+        return kind(context)
+    except Exception as error:
+        raise ConstructorError(f"`{kind.__name__}()` fails: {type(error).__name__}: {error}") from error
+
+
+async def try_constructors(plugins: PluginManager) -> None:
+    """A driver with settings may fail for lack of them, so it is not tried. Raises: ConstructorError."""
+    async with _temporary_node() as (place, supervisor):
+        for kind in plugins.drivers().values():
+            if kind.plugin_config is None or inspect.isabstract(kind):
+                _construct(kind, place, supervisor)
+
+
+async def examine(plugins: PluginManager) -> list[Finding]:
+    """Look at all that the loaded plugin brings."""
+    found = []
+    async with _temporary_node() as (place, supervisor):
+        for kind in plugins.drivers().values():
+            found.append(await _driver(kind, place, supervisor))
+        for probe in plugins.fingerprinters():
+            found.append(await _probe(probe, place))
+        for name, devices in plugins.devices().items():
+            found.append(await _devices(name, devices))
     return found or [Finding(about="plugin", problem="it provides nothing: is a hook missing?")]
 
 
@@ -50,14 +84,12 @@ async def _driver(kind: type[Driver], place: Path, supervisor: SupervisorClient)
     ]:
         why = f"no file can set {', '.join(keys)}: use str, int, float, bool, Literal, enums, list, dict or structs"
         return Finding(about=about, problem=why)
-    data_dir = place / kind.name
-    data_dir.mkdir()
-    context = DriverContext(
-        node_id="doctor", node_name="doctor", data_dir=data_dir, dev=True, supervisor=supervisor
-    )
     began_s = time.monotonic()
     try:
-        driver = kind(context)
+        driver = _construct(kind, place, supervisor)
+    except ConstructorError as error:
+        return Finding(about=about, problem=str(error))
+    try:
         found = await asyncio.wait_for(driver.fingerprint(), _LIMIT_S)
         # as it would travel to the agent
         msgspec.convert(msgspec.to_builtins(found), Fingerprint)

@@ -5,14 +5,16 @@ import venv
 import zipfile
 
 
-def wheel(folder, name, version, files, *, requires=(), plugin=""):
-    """`plugin`: the name of an entry point for the module `name`."""
+def wheel(folder, name, version, files, *, requires=(), plugin="", script=""):
+    """`plugin`: the name of an entry point for the module `name`. `script`: that of a console script for its `main`."""
+    points = f"[encamp.plugins]\n{plugin} = {name}\n" if plugin else ""
+    points += f"[console_scripts]\n{script} = {name}:main\n" if script else ""
     info = f"{name}-{version}.dist-info"
     needs = "".join(f"Requires-Dist: {each}\n" for each in requires)
     files = files | {
         f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{needs}",
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
-        f"{info}/entry_points.txt": f"[encamp.plugins]\n{plugin} = {name}\n" if plugin else "",
+        f"{info}/entry_points.txt": points,
     }
     files[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in files)
     folder.mkdir(exist_ok=True)

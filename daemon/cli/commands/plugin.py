@@ -91,7 +91,10 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
     is_local = any(Path(package, file).exists() for file in ("pyproject.toml", "setup.py"))
     name, manifest = plugin_packages.install(str(Path(package).absolute()) if is_local else package, wheels)
     text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {_RESTART}"
-    Console(settings_of(ctx).color).line(clean(text))
+    console = Console(settings_of(ctx).color)
+    console.line(clean(text))
+    for command_line in plugin_packages.pip_removals(manifest.points):
+        console.warn(f"a copy that was installed with pip is no longer used; remove it with `{command_line}`")
 
 
 @command("remove", example="encamp plugin remove my-driver")
@@ -102,6 +105,8 @@ def remove(ctx: click.Context, name: str) -> None:
     from daemon.cli import plugin_packages
 
     manifest = plugin_packages.remove(name)
+    if command_lines := plugin_packages.pip_removals(manifest.points):
+        raise Conflict(f"a copy that was installed with pip is left; remove it with `{command_lines[0]}`")
     Console(settings_of(ctx).color).line(clean(f"Removed {', '.join(manifest.points)}. {_RESTART}"))
 
 
@@ -110,7 +115,7 @@ def remove(ctx: click.Context, name: str) -> None:
 @click.pass_context
 def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
     """Check plugins as an agent on this machine would load them, by default all third-party plugins. Exits 1 when
-    one has a problem."""
+    one has a problem, or has damaged encamp's installation."""
     from plugins.damage import REMEDY, damage
     from plugins.hosts.calls import Finding
     from plugins.hosts.descriptions import findings
@@ -127,7 +132,6 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
     wanted = names or sorted({*PluginManager().foreign(), *unused})
     if not wanted:
         console.note("only encamp's own plugins are installed; name one to examine it")
-        return
     bad = []
     for name in wanted:
         console.line(name)
@@ -141,7 +145,7 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
             console.lines([Spans("  ", mark, f"  {finding.about}: {finding.problem or finding.note}")])
             if finding.problem and name not in bad:
                 bad.append(name)
-    if bad:
+    if bad or problem:
         raise SystemExit(1)
 
 

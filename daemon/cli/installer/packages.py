@@ -12,7 +12,7 @@ from pathlib import Path
 
 from daemon.cli.installer.rules import is_portable
 from plugins import packages as plugin_packages
-from plugins.damage import damage
+from plugins.damage import damage, wrong_libraries
 
 _SITE = "lib/python3.*/site-packages"
 
@@ -41,8 +41,6 @@ def _carry_plugin_folders(old: Path, new: Path) -> Iterator[str]:
         partial = root / ".work"
         shutil.rmtree(partial, ignore_errors=True)
         shutil.copytree(folder, partial, symlinks=True)
-        for script in filter(Path.is_file, partial.glob("bin/*")):
-            _use_python(script, old, new)
         shutil.rmtree(target, ignore_errors=True)
         partial.rename(target)
         yield f"Carried over {folder.name} {manifest.version}"
@@ -73,6 +71,16 @@ def carry_over(old: Path, new: Path, bundled: Collection[str]) -> Iterator[str]:
         else:
             why = "it is compiled for another Python" if files else "it has no list of its files"
             yield f"Did not carry over {name} {package.version}: {why}"
+    yield from _unmet_requirements(new)
+
+
+def _unmet_requirements(home: Path) -> Iterator[str]:
+    """pip may have downgraded encamp's libraries for a plugin; the new version has its own again."""
+    for name, package in installed(home).items():
+        if name != "encamp" and package.entry_points.select(group="encamp.plugins"):
+            site = next(home.glob(_SITE))
+            if unmet := list(wrong_libraries(site, package.read_text("METADATA") or "")):
+                yield f"Warning: for {name}, {'; '.join(unmet)}. `encamp plugin install` gives it its own libraries"
 
 
 def repair(intact: Path, home: Path) -> Iterator[str]:

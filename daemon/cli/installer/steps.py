@@ -38,10 +38,10 @@ class Installer:
                 f"{risk}. Nothing was changed. Read `encamp help upgrade` before you add -force"
             )
         new = versions.add(unpacked, release)
+        for message in packages.repair(unpacked, new.home):
+            echo(message)
         if old and old.home == new.home:
             echo(f"encamp {release.version} is already installed in {new.home}")
-            for message in packages.repair(unpacked, new.home):
-                echo(message)
         else:
             if old:
                 self._prepare(old, new)
@@ -133,8 +133,7 @@ class Installer:
         version = old.name
         if risk := rollback_risk(old.release, new.release):
             return f"It was not rolled back to {version}, because {risk}; see `encamp help upgrade`"
-        self.versions.select(old, None)
-        self.versions.confirm()
+        self.versions.roll_back(old)
         self.service.restore_units()
         is_up = self.service.start(old.home, self.wait_s) is Outcome.UP
         return f"Rolled back to {version}, which {'runs again' if is_up else 'has not come up either'}"

@@ -78,6 +78,8 @@ class Versions:
         self._folder = prefix / "versions"
         #: exists from a switch until the agent has come up.
         self._unconfirmed = self._folder / ".unconfirmed"
+        #: for as long: the link `previous` as it was before the switch.
+        self._earlier = self._folder / ".earlier"
 
     def current(self) -> Installed | None:
         """The selected version, or else the virtual environment in the prefix."""
@@ -133,6 +135,8 @@ class Versions:
     def select(self, new: Installed, old: Installed | None) -> None:
         """Make `new` the current version. With `old`, the switch is unfinished until `confirm`."""
         if old is not None:
+            if (self.prefix / "previous").is_symlink():
+                link(self._earlier, (self.prefix / "previous").readlink())
             link(self.prefix / "previous", old.home.relative_to(self.prefix))
             self._unconfirmed.touch()
         # after a power failure, the link must neither lead to empty files, nor to a version older than the data
@@ -140,9 +144,17 @@ class Versions:
         link(self.prefix / "current", new.home.relative_to(self.prefix))
         self._sync()
 
+    def roll_back(self, old: Installed) -> None:
+        """Make both links what they were before the switch from `old`."""
+        self.select(old, None)
+        if self._earlier.is_symlink():
+            link(self.prefix / "previous", self._earlier.readlink())
+        self.confirm()
+
     def confirm(self) -> None:
         """No later run may roll back from the current version."""
         self._unconfirmed.unlink(missing_ok=True)
+        self._earlier.unlink(missing_ok=True)
         if self._linked("previous") == self._linked("current"):
             (self.prefix / "previous").unlink(missing_ok=True)
 

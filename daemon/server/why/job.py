@@ -415,7 +415,7 @@ def _without_space(state: State, live: list[Allocation]) -> list[str]:
 def _setup_lines(alloc: Allocation) -> list[str]:
     """What the node has last said about the preparation of a task."""
     for name, state in sorted(alloc.task_states.items()):
-        if state.events and state.events[-1].type == EventType.TASK_SETUP:
+        if state.events and state.events[-1].type in (EventType.TASK_SETUP, EventType.DRIVER):
             return [f"task {name!r}: {state.events[-1].lines[0]}"]
     return []
 

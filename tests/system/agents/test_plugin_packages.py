@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import shutil
 import subprocess
 import sys
 
@@ -31,7 +32,8 @@ def encamp_drivers():
 TELLS_LIBRARIES = """
     def command(self, task, config):
         import click, daemon
-        return Command(argv=["echo", click.VERSION, getattr(daemon, "DaemonContext", "-")])
+        script = 'echo $0 $1 $(click-version)'
+        return Command(argv=["sh", "-c", script, click.VERSION, getattr(daemon, "DaemonContext", "-")])
 """
 PREPARES = """
     def prepare(self, task, config, progress):
@@ -113,7 +115,8 @@ def test_conflicting_plugins_run_side_by_side_through_an_upgrade_and_leave_no_tr
     agent, tmp_path, monkeypatch
 ):
     for version in "79":
-        wheel(tmp_path / "wheels", "click", version, {"click.py": f"VERSION = '{version}'"})
+        files = {"click.py": f"VERSION = '{version}'\ndef main(): print(VERSION)"}
+        wheel(tmp_path / "wheels", "click", version, files, script="click-version")
     wheel(tmp_path / "wheels", "python_daemon", "3", {"daemon/__init__.py": "DaemonContext = 'theirs'"})
     install(agent, "plugone", TELLS_LIBRARIES, "click<8", "python-daemon", "encamp", "msgspec")
     install(agent, "plugtwo", TELLS_LIBRARIES, "click>8")
@@ -121,10 +124,12 @@ def test_conflicting_plugins_run_side_by_side_through_an_upgrade_and_leave_no_tr
     assert (
         "nothing was changed" in install(agent, "plugone", "", "msgspec<0.1", version="3", check=False).stderr
     )
+    broken = TELLS_LIBRARIES + "    def __init__(self, context): raise KeyError('typo')"
+    assert "KeyError" in install(agent, "plugone", broken, version="4", check=False).stderr
 
     def both_run(job):
         agent.start()
-        for driver, output in (("plugone", "7 theirs"), ("plugtwo", "9 -")):
+        for driver, output in (("plugone", "7 theirs 7"), ("plugtwo", "9 - 9")):
             submit(agent, job + driver, driver)
             assert result(agent, job + driver)[0] == output
 
@@ -132,6 +137,7 @@ def test_conflicting_plugins_run_side_by_side_through_an_upgrade_and_leave_no_tr
     agent.stop()
     monkeypatch.setattr(sys, "executable", environment(tmp_path / "new"))
     assert len(list(packages.carry_over(tmp_path / "old", tmp_path / "new", ()))) == 2
+    shutil.rmtree(tmp_path / "old")
     both_run("after")
 
     for name in ("plugone", "plugtwo"):

@@ -189,6 +189,13 @@ def test_a_configuration_that_both_versions_reject_leaves_the_agent_running(mach
     assert machine.calls == ["2"]
 
 
+def test_a_rollback_restores_both_links(machine):
+    machine.install("2")
+    machine.outcomes["3"] = Outcome.FAILED
+    machine.fails("Rolled back", "3")
+    assert [(machine.prefix / link).resolve().name for link in ("previous", "current")] == ["1", "2"]
+
+
 def test_a_retry_carries_over_a_package_that_was_upgraded_since_the_rollback(machine):
     old, new = machine.prefix / "versions/1", machine.prefix / "versions/2"
     add_package(old, "good", "first.py")
