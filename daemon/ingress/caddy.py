@@ -6,6 +6,7 @@ import asyncio
 import fcntl
 import json
 import os
+import stat
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -51,6 +52,15 @@ def write(name: str, text: str, settings: IngressNodeSettings) -> None:
         os.chown(HOME / name, settings.uid, settings.uid, follow_symlinks=False)
 
 
+def _executable(path: str, fd: int) -> str:
+    """The descriptor works in a directory that only root can enter, but `top` shows its number as the name."""
+    folders = Path(path).absolute().parents
+    with suppress(OSError):
+        if all(folder.stat().st_mode & stat.S_IXOTH for folder in (*folders, *Path(path).resolve().parents)):
+            return os.path.abspath(path)
+    return f"/proc/self/fd/{fd}"
+
+
 @asynccontextmanager
 async def running(
     settings: IngressNodeSettings, command: str, config: Json | None, log_fd: int = asyncio.subprocess.DEVNULL
@@ -66,11 +76,10 @@ async def running(
     private_directory(HOME)
     if not os.getuid():
         os.chown(HOME, settings.uid, settings.uid)
-    # by its descriptor, since it may be installed in a directory that only root can enter
     with open(settings.caddy, "rb") as program:
         process = await asyncio.create_subprocess_exec(
             *("caddy", command, *options),
-            executable=f"/proc/self/fd/{program.fileno()}",
+            executable=_executable(settings.caddy, program.fileno()),
             pass_fds=[program.fileno()],
             cwd=HOME,
             # fewer garbage collections make up for much of the cost of the access log
