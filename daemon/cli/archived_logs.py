@@ -76,8 +76,8 @@ def sources(session: Session, job_id: str, namespace: str, since_ns: int) -> tup
                 gaps.append(f"earlier logs on {page.node_name} cannot be read: {page.problem}")
             if page.deleted_until_ns > since_ns:
                 gaps.append(
-                    f"{page.node_name} has deleted logs from before {timestamp(page.deleted_until_ns)} for lack of "
-                    "room; see its disk and client.log_archive_mb"
+                    f"{page.node_name} has deleted some logs from before {timestamp(page.deleted_until_ns)} for lack "
+                    "of room; see its disk and client.log_archive_mb"
                 )
     except NotFound:
         pass  # a launch whose parent was purged

@@ -4,6 +4,8 @@ from daemon.model.base import NS_PER_S, Wire
 
 LOG_ARCHIVE_SINCE = 5
 RETENTION_NS = 7 * 24 * 3600 * NS_PER_S
+#: the key of the row that stands for all that happened after a snapshot, in the cluster that was lost.
+AFTER_SNAPSHOT = ("", "")
 
 
 class ArchivedLogs(Wire, frozen=True, kw_only=True):
@@ -37,6 +39,9 @@ class JobLogs(Wire, frozen=True, kw_only=True):
     purged: tuple[str, ...] = ()
     #: node id -> when the servers have last forgotten an allocation there.
     nodes: dict[str, int] = {}
+    #: not 0: a restore has taken away its namespace, which had this create_index. Nodes keep the logs, but
+    #: nobody reads them, unless another restore brings that namespace back.
+    lost_namespace_index: int = 0
     modify_time_ns: int = 0
 
     @property

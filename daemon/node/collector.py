@@ -74,6 +74,7 @@ class Collector:
     async def run(self) -> None:
         """Collect for ever: at regular intervals, and after `wake`."""
         while True:
+            await self._logs.archive_ended()
             interval_s = self._limits.gc_interval_s
             if self._logs.archive.used_bytes >= _LARGE_ARCHIVE_BYTES:
                 interval_s = min(interval_s, _DISK_CHECK_S)
@@ -165,7 +166,7 @@ class Collector:
 
     async def _remove(self, ids: list[str]) -> int:
         if ids:
-            await self._logs.archive_ended()
+            await self._logs.secure(ids)
         removed: list[str] = []
         gate = asyncio.Semaphore(max(1, self._limits.gc_parallel_destroys))
 

@@ -295,9 +295,9 @@ class State:
         """The archived logs of a job or, for a launch, of its parent."""
         return job_logs.logs_of(self._tables, namespace, job_id)
 
-    def own_logs(self, namespace: str, job_id: str) -> JobLogs | None:
-        """The archived logs that nodes file under this job."""
-        return job_logs.own_logs(self._tables, namespace, job_id)
+    def kept_logs(self, namespace: str, job_id: str) -> JobLogs | None:
+        """The archived logs that nodes keep under this job."""
+        return job_logs.kept_logs(self._tables, namespace, job_id)
 
     def launches(self, namespace: str, job_id: str) -> Launches | None:
         """When a job was and will be launched, and how its launches ended."""

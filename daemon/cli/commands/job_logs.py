@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from daemon.api.allocs import ALLOC_LIST
+from daemon.api.job_list import JOB_LIST, JobStub
 from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli import alloc_choice, archived_logs, complete
 from daemon.cli.archived_logs import Source
@@ -22,7 +23,9 @@ from daemon.cli.session import Session
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
+from daemon.model.enums import JobStatus
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.job_kinds import is_parent
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
@@ -102,6 +105,11 @@ class _Logs:
         #: the job has had allocations, but none with output in the chosen time.
         self._has_ended_earlier = False
         self._has_had_launches = False
+        #: -f with -since or -all follows a periodic or parameterized job from launch to launch.
+        self._follows_launches = False
+        self._ended_launches: set[str] = set()
+        #: allocations that were created after this index are shown even if they have ended before they are noticed.
+        self._start_index = 0
         #: the allocations that only -since or the archive has added. Their loss is a gap, and no failure.
         self._optional: set[str] = set()
         #: followed outputs without a stream, in the order in which they get one.
@@ -112,19 +120,12 @@ class _Logs:
 
     def run(self) -> None:
         """Print all output that matches the options."""
-        started = self._first_targets()
-        if not started and self._has_ended_earlier:
-            return
-        if not started and self._has_had_launches:
-            raise NotFound(
-                f'no launch of "{self._job_id}" has logs any more; `encamp job failures {shlex.quote(self._job_id)}` '
-                "has their last errors"
-            )
-        if not started:
-            raise NotFound(
-                f'job "{self._job_id}" has no output yet; `encamp job why {shlex.quote(self._job_id)}` says why'
-            )
         if self._follow:
+            self._prepare_to_follow()
+        started = self._first_targets()
+        if not started and not self._follows_launches:
+            self._explain_absence()
+        elif self._follow:
             self._follow_all(started)
         else:
             for at in range(0, len(started), STREAMS_MAX):
@@ -135,19 +136,51 @@ class _Logs:
                 f"the logs are incomplete: {self._missing} of {len(self._seen)} could not be read"
             )
 
+    @property
+    def _wants_history(self) -> bool:
+        return self._everything or bool(self._wishes["since_ns"])
+
+    def _prepare_to_follow(self) -> None:
+        answer = self._job()
+        if answer is None:
+            return
+        self._start_index = max((alloc.create_index for alloc in self._allocs(self._job_id)), default=0)
+        self._follows_launches = self._wants_history and is_parent(answer.job)
+        if self._follows_launches:
+            launches = self._launches()
+            self._ended_launches = {launch.id for launch in launches if launch.status == JobStatus.DEAD}
+
+    def _explain_absence(self) -> None:
+        """Raises: NotFound, unless the job's output is older than -since."""
+        if self._has_ended_earlier:
+            return
+        quoted = shlex.quote(self._job_id)
+        if self._has_had_launches:
+            raise NotFound(
+                f'no launch of "{self._job_id}" has logs any more; `encamp job failures {quoted}` has their last errors'
+            )
+        raise NotFound(f'job "{self._job_id}" has no output yet; `encamp job why {quoted}` says why')
+
     def _first_targets(self) -> list[Source]:
         """The outputs that exist now, oldest allocation first."""
         job_id = self._job_id
         since_ns = self._wishes["since_ns"]
-        wants_history = self._everything or bool(since_ns)
-        found = self._targets(first=True) or self._of_launches(only_newest=not wants_history)
+        wants_history = self._wants_history
+        found = self._current_targets(job_id) or self._of_launches(only_newest=not wants_history)
+        if not self._alive and self._wishes["lines"] is None:
+            # the archive's budget may have cut the logs of terminated allocations
+            self._wishes["reports_gap"] = True
         if found and not wants_history:
             return found
         older, has_gap = archived_logs.sources(self._session, job_id, self._namespace, since_ns)
-        self._has_ended_earlier = bool(since_ns) and (has_gap or self._job() is None)
+        self._has_ended_earlier = bool(since_ns) and (
+            has_gap or self._has_had_launches or self._job() is None
+        )
         if since_ns:
             # a node of version 0.4 has no archive
-            older += self._outputs([each for each in self._allocs() if each.modify_time_ns >= since_ns])
+            shown_id = found[0].job_id if found else job_id
+            recent = [alloc for alloc in self._allocs(shown_id) if alloc.modify_time_ns >= since_ns]
+            older += self._outputs(recent)
         known = {source.key: source for source in (*filter(self._is_wanted, older), *found)}
         if self._task and older and not known and all(source.task != self._task for source in older):
             tasks = ", ".join(sorted({source.task for source in older}))
@@ -170,11 +203,15 @@ class _Logs:
         except NotFound:
             return None
 
-    def _allocs(self) -> list[Allocation]:
+    def _allocs(self, job_id: str) -> list[Allocation]:
         with suppress(NotFound):
-            pages = self._session.pages(ALLOC_LIST, job=self._job_id, namespace=self._namespace)
+            pages = self._session.pages(ALLOC_LIST, job=job_id, namespace=self._namespace)
             return [each for page in pages for each in page.allocations]
         return []
+
+    def _launches(self) -> list[JobStub]:
+        pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
+        return [launch for page in pages for launch in page.jobs]
 
     def _follow_all(self, started: list[Source]) -> None:
         """Print until the job has ended."""
@@ -188,7 +225,7 @@ class _Logs:
             while True:
                 self._take_turns()
                 merge(self._sources, time.monotonic() + LOOK_AGAIN_S, self._interrupted)
-                fresh = self._targets(first=False)
+                fresh = self._new_targets()
                 if not self._sources and not fresh:
                     if self._over():
                         return
@@ -211,8 +248,7 @@ class _Logs:
             output.resume()
 
     def _of_launches(self, *, only_newest: bool) -> list[Source]:
-        """For a periodic or parameterized job: the outputs of its latest launches. It turns to the newest of them."""
-        parent = self._job_id
+        """For a periodic or parameterized job: the outputs of its latest launches."""
         answer = self._job()
         runs = answer.launches.runs if answer is not None and answer.launches is not None else ()
         self._has_had_launches = any(run.ended_ns for run in runs)
@@ -220,22 +256,38 @@ class _Logs:
         for run in runs:
             # the archive has the others
             if run.job_id and not (found and run.ended_ns):
-                self._job_id = run.job_id
-                found += self._targets(first=True)
+                found += self._current_targets(run.job_id)
             if found and only_newest:
-                self._session.console.note(f"Showing the launch {run.job_id}")
+                self._job_id = run.job_id
+                self._start_index = max(source.create_index for source in found)
+                self._session.console.note(
+                    f"Showing the launch {run.job_id}; -since or -all shows the others too"
+                )
                 break
-        self._job_id = found[0].job_id if found else parent
         return found
 
-    def _targets(self, *, first: bool) -> list[Source]:
-        """The outputs of known allocations that are not open yet."""
-        allocs = self._allocs()
-        alive = [each for each in allocs if not each.client_terminal]
-        self._alive = {each.id: each.node_name or each.node_id[:8] for each in alive}
-        found = self._outputs(allocs if self._everything else alive)
+    def _current_targets(self, job_id: str) -> list[Source]:
+        allocs = self._allocs(job_id)
+        alive = [alloc for alloc in allocs if not alloc.client_terminal]
+        self._alive |= _node_names(alive)
         # replacements that have not started have no output, and must not hide that of the failures before them
-        return self._outputs(allocs) if first and not found else found
+        return self._outputs(allocs if self._everything else alive) or self._outputs(allocs)
+
+    def _new_targets(self) -> list[Source]:
+        """The outputs that have appeared, and are not open yet."""
+        allocs = self._allocs(self._job_id)
+        if self._follows_launches:
+            for launch in self._launches():
+                if launch.id not in self._ended_launches:
+                    allocs += self._allocs(launch.id)
+                if launch.status == JobStatus.DEAD:
+                    self._ended_launches.add(launch.id)
+        self._alive = _node_names([alloc for alloc in allocs if not alloc.client_terminal])
+        if self._everything:
+            return self._outputs(allocs)
+        return self._outputs(
+            [alloc for alloc in allocs if alloc.id in self._alive or alloc.create_index > self._start_index]
+        )
 
     def _outputs(self, shown: list[Allocation]) -> list[Source]:
         answer = self._job() if shown else None
@@ -295,7 +347,14 @@ class _Logs:
 
     def _over(self) -> bool:
         answer = self._job()
-        return answer is None or answer.job.status == "dead"
+        if answer is not None and answer.job.status != JobStatus.DEAD:
+            return False
+        # launches outlive their parent
+        return not (self._follows_launches and self._alive)
+
+
+def _node_names(allocs: list[Allocation]) -> dict[str, str]:
+    return {alloc.id: alloc.node_name or alloc.node_id[:8] for alloc in allocs}
 
 
 def _compile(grep: str) -> re.Pattern[bytes] | None:

@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.job_list import JOB_LIST, JobStub
+from daemon.api.job_list import JOB_LIST, JobChildren, JobStub
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
-from daemon.cli import archived_logs, complete, resolve
+from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, eval_priority_option, option, verbose_option
 from daemon.cli.session import Session
@@ -26,7 +26,11 @@ from daemon.model.job import Job
 @command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-purge", is_flag=True, help="Delete the job, with its versions and its history.")
-@option("-launches", is_flag=True, help="Also stop the running and queued launches of the job.")
+@option(
+    "-launches",
+    is_flag=True,
+    help="Also stop the job's running and queued launches; with -purge, delete all.",
+)
 @option("-detach", is_flag=True, help="Do not wait until the job has stopped.")
 @option("-yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
 @option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
@@ -50,17 +54,16 @@ def stop(
 
     Exits 1 when something still runs after the job's own delays and kill timeouts.
     """
-    stub = archived_logs.resolve_job(session, job) if purge else resolve.job(session, job)
+    common: dict[str, Any] = {"no_shutdown_delay": no_delay, "eval_priority": priority or 0}
+    stub = _find(session, job, purge=purge, launches=launches, common=common)
     if stub is None:
-        session.call(JOB_DEREGISTER, id=job, purge=True)
-        session.console.line(clean(f'The job "{job}" was garbage collected; its logs are purged.'))
         return 0
     if stub.id != job and not yes:
         _confirm(job, stub.id)
     at: dict[str, Any] = {"namespace": stub.namespace}
     found = session.call(JOB_GET, id=stub.id, **at)
     _warn_of_volumes(session, found.job)
-    common = {**at, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
+    common |= at
     wish = {**common, "id": stub.id, "global_": everywhere and found.job.multiregion is not None}
     if launches and wish["global_"]:
         raise InvalidInput(
@@ -69,17 +72,18 @@ def stop(
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
     answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
     started = _stop_launches(session, stub.id, common) if launches else []
-    if not launches and (left := found.children) and (left.running or left.pending):
-        session.console.warn(
-            f"the job's launches continue ({left.running} running, {left.pending} pending); to stop them, "
-            f"{'run the job again, and ' if purge else ''}repeat this command with -launches"
-        )
+    if not launches and found.children:
+        _warn_of_launches(session, found.children, purge=purge)
     if detach:
+        if purge and launches:
+            _purge_launches(session, stub.id, common)
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
         return 0
     codes = [_wait(session, session.call(JOB_GET, id=id_, **at).job, "", verbose) for id_ in started]
     code = max([*codes, _wait(session, found.job, answer.eval_id, verbose)])
     if purge and code == 0:
+        if launches:
+            _purge_launches(session, stub.id, common)
         session.call(JOB_DEREGISTER, purge=True, **wish)
     elif purge:
         session.console.warn(
@@ -89,14 +93,70 @@ def stop(
     return code
 
 
+def _find(
+    session: Session, typed: str, *, purge: bool, launches: bool, common: dict[str, Any]
+) -> JobStub | None:
+    """None: it was the full id of a job that is gone, and its remains were removed. That comes before a prefix."""
+    try:
+        stub = resolve.job(session, typed)
+    except (NotFound, InvalidInput):
+        if _remove_remains(session, typed, purge=purge, launches=launches, common=common):
+            return None
+        raise
+    if stub.id != typed and _remove_remains(session, typed, purge=purge, launches=launches, common=common):
+        return None
+    return stub
+
+
+def _remove_remains(
+    session: Session, job_id: str, *, purge: bool, launches: bool, common: dict[str, Any]
+) -> bool:
+    """A purged job leaves its launches, and a collected one its logs. False: there is nothing of such a job."""
+    if session.namespace == "*":
+        return False
+    common = common | {"namespace": session.namespace}
+    left = _launches(session, job_id, session.namespace) if launches else []
+    if left:
+        _stop_launches(session, job_id, common)
+        if purge:
+            _purge_launches(session, job_id, common)
+        outcome = "being purged" if purge else "stopping"
+        session.console.line(clean(f'The job "{job_id}" is gone; its launches are {outcome}.'))
+    if purge and session.call(JOB_DEREGISTER, id=job_id, purge=True, **common).job_modify_index:
+        session.console.line(clean(f'The job "{job_id}" was garbage collected; its logs are purged.'))
+        return True
+    return bool(left)
+
+
+def _launches(session: Session, parent: str, namespace: str) -> list[JobStub]:
+    pages = session.pages(JOB_LIST, parent=parent, namespace=namespace)
+    return [launch for page in pages for launch in page.jobs]
+
+
+def _warn_of_launches(session: Session, launches: JobChildren, *, purge: bool) -> None:
+    if launches.running or launches.pending:
+        session.console.warn(
+            f"the job's launches continue ({launches.running} running, {launches.pending} pending); to stop them, "
+            "repeat this command with -launches"
+        )
+    elif purge and launches.dead:
+        session.console.warn(
+            "the job's launches keep their logs until they are garbage collected; to delete them now, repeat this "
+            "command with -launches"
+        )
+
+
+def _purge_launches(session: Session, parent: str, common: dict[str, Any]) -> None:
+    for launch in _launches(session, parent, common["namespace"]):
+        if launch.periodic:
+            _purge_launches(session, launch.id, common)
+        session.call(JOB_DEREGISTER, id=launch.id, purge=True, **common)
+
+
 def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> list[str]:
     """Returns the ids of the launches that have not ended yet."""
-
-    def listed() -> list[JobStub]:
-        pages = session.pages(JOB_LIST, parent=parent, namespace=common["namespace"])
-        return [each for page in pages for each in page.jobs]
-
-    found, started = listed(), []
+    found = _launches(session, parent, common["namespace"])
+    started = []
     live = [each for each in found if each.status != JobStatus.DEAD]
     # from the end of the queue, so that no stop lets another launch start
     for each in sorted(
@@ -108,7 +168,9 @@ def _stop_launches(session: Session, parent: str, common: dict[str, Any]) -> lis
         if each.periodic:
             started += _stop_launches(session, each.id, common)
     return started + [
-        each.id for each in listed() if any(g.running or g.starting for g in each.job_summary.values())
+        launch.id
+        for launch in _launches(session, parent, common["namespace"])
+        if any(group.running or group.starting for group in launch.job_summary.values())
     ]
 
 

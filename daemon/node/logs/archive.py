@@ -20,6 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.model.log_archive import RETENTION_NS, ArchivedLogs
+from plugins import mounts
 from plugins.folder import Folder
 from plugins.logs.times import index_name
 from plugins.private import private_directory, replace_private_file
@@ -93,6 +94,11 @@ class LogArchive:
             log.warning("the logs of allocation %s will end with its directory: %s", logs.alloc_id, error)
             self.remove([logs])
             self._note_gaps([logs])
+
+    def sync(self) -> None:
+        """Make all that was added survive a power loss."""
+        with suppress(OSError), Folder.at(self.root) as root:
+            mounts.sync(root)
 
     def remove(self, unwanted: Iterable[ArchivedLogs]) -> None:
         for logs in unwanted:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from daemon.aio.signal import Signal
 from daemon.aio.threads import in_thread
@@ -32,13 +32,15 @@ class LogRetention:
         self._is_loaded = not archive.root.exists()
         #: the allocations that are archived, and still have a runner.
         self._archived: set[str] = set()
+        #: those of them that a power loss cannot take out of the archive.
+        self._synced: set[str] = set()
         #: those of them whose logs have exceeded the budget.
         self.evicted: set[str] = set()
         #: notify it when a job may have been purged.
         self.changed = Signal()
 
     async def archive_ended(self) -> None:
-        """Call it before the archive is read, and before the directory of an allocation is removed."""
+        """Call it before the archive is read."""
         async with self._lock:
             if not self._is_loaded:
                 await in_thread(self.archive.load)
@@ -50,6 +52,14 @@ class LogRetention:
                 self.evicted |= await in_thread(self._add, new)
             self.evicted &= ended
             self._archived = ended
+
+    async def secure(self, alloc_ids: Collection[str]) -> None:
+        """Call it before their directories are removed. Until then, a damaged archive is rebuilt from those."""
+        await self.archive_ended()
+        if not self._synced.issuperset(alloc_ids):
+            archived = self._archived
+            await in_thread(self.archive.sync)
+            self._synced = archived
 
     def _add(self, runners: list[AllocRunner]) -> set[str]:
         """Returns the allocations that have lost all their logs to the budget."""

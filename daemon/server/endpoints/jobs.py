@@ -295,9 +295,8 @@ class JobEndpoints:
         await self.rollouts.stop(request, call)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:
-            if request.purge:
-                await self._purge_collected(namespace, request.id)
-            return api.EvalIdResponse(index=self._context.state.index)
+            purged_index = await self._purge_collected(namespace, request.id) if request.purge else 0
+            return api.EvalIdResponse(index=self._context.state.index, job_modify_index=purged_index)
         evaluation = (
             None
             if is_parent(job)
@@ -323,12 +322,13 @@ class JobEndpoints:
             job_modify_index=changes.result_as(JobRegistered).job_modify_index,
         )
 
-    async def _purge_collected(self, namespace: str, job_id: str) -> None:
-        """Its logs and failures have outlasted it."""
+    async def _purge_collected(self, namespace: str, job_id: str) -> int:
+        """Its logs and failures have outlasted it. Returns the index of the purge; 0: there was no such job."""
         logs = self._context.state.logs_of(namespace, job_id)
-        if logs is not None and logs.nodes:
-            now_ns = self._context.clock.now_ns()
-            await self._context.propose(Collect(time_ns=now_ns, purged_logs=((namespace, job_id),)))
+        if logs is None or not logs.nodes:
+            return 0
+        command = Collect(time_ns=self._context.clock.now_ns(), purged_logs=((namespace, job_id),))
+        return (await self._context.propose(command)).index
 
     async def _await_purge(self, key: tuple[str, str], limit_s: float) -> None:
         """Callers expect the job to be gone after the response, and most tasks end within moments."""

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError, NotFound, Unavailable
-from daemon.model.log_archive import JobLogs
+from daemon.model.levels import ATTRIBUTE
+from daemon.model.log_archive import AFTER_SNAPSHOT, LOG_ARCHIVE_SINCE, JobLogs
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
@@ -38,12 +39,16 @@ class LogArchiveEndpoints:
             raise NotFound("the node was removed")
         if node.lost:
             raise Unavailable(f"the node is {node.status}")
+        if node.attributes.get(ATTRIBUTE, "1") in map(str, range(LOG_ARCHIVE_SINCE)):
+            raise Unavailable("its version of encamp has no archive of logs")
         return node
 
     def _node_ids(self, owner: JobLogs, request: api.ArchiveListRequest) -> set[str]:
         """The nodes on which an allocation may have ended since the request's time."""
         state = self._context.state
         times = list(owner.nodes.items())
+        if (recovery := state.table("job_logs").get(AFTER_SNAPSHOT)) is not None:
+            times += [(node.id, recovery.modify_time_ns) for node in state.nodes()]
         job_ids = [request.job_id]
         if state.children(owner.namespace, request.job_id) is not None:
             parent = owner.namespace, request.job_id
@@ -97,7 +102,7 @@ class LogArchiveEndpoints:
         if state.index < request.known_index:
             raise Unavailable("this server has not caught up with the node")
         authenticate(state, request.node_id, request.secret_id)
-        owners = filter(None, (state.own_logs(*key) for key in request.jobs))
+        owners = filter(None, (state.kept_logs(*key) for key in request.jobs))
         return api.LogOwnersResponse(
             owners=tuple(replace(owner, nodes={}) for owner in owners), wall_ns=self._context.clock.wall_ns()
         )

@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.log_archive import LOG_ARCHIVE_SINCE, RETENTION_NS
+from daemon.model.log_archive import LOG_ARCHIVE_SINCE, RETENTION_NS, JobLogs
 from daemon.state.apply.draft import Draft
-from daemon.state.job_logs import logs_of
+from daemon.state.job_logs import logs_of, unrecorded_logs
 
 #: nodes delete the logs of a purged launch within a minute, so the row needs only the latest.
 _PURGED_MAX = 1000
@@ -36,8 +36,12 @@ def purge_logs(draft: Draft, namespace: str, job_id: str) -> None:
     row = logs_of(draft.tables, namespace, job_id)
     if row is None or draft.tables.feature_level < LOG_ARCHIVE_SINCE:
         return
-    if row.job_id == job_id:
-        draft.remove(draft.tables.job_logs, row.key)
-    else:
+    if row.job_id != job_id:
         purged = (*row.purged, job_id)[-_PURGED_MAX:]
         draft.put(draft.tables.job_logs, replace(row, purged=purged, modify_time_ns=draft.time_ns))
+    elif unrecorded_logs(draft.tables, namespace, job_id) is not None:
+        # without a row, its logs would count as those of a job that the snapshot lacks
+        empty = JobLogs(namespace=namespace, job_id=job_id, first_index=draft.index)
+        draft.put(draft.tables.job_logs, replace(empty, modify_time_ns=draft.time_ns))
+    else:
+        draft.remove(draft.tables.job_logs, row.key)

@@ -20,7 +20,7 @@ from daemon.model.variable import RootKey
 from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import RestoreEnd
-from daemon.state.job_logs import keep_log_owners
+from daemon.state.job_logs import keep_log_owners, note_recovery
 from daemon.state.key_table import KeyTable
 from daemon.state.routes import Routes
 from daemon.state.snapshots.kept import keep_present
@@ -82,6 +82,7 @@ class Incoming:
             raise InvalidInput(
                 "the snapshot is empty: the server that wrote it was of no cluster, or knew nothing yet"
             )
+        snapshot_index = new.index
         leap = 0 if new.cluster_id == old.cluster_id else LEAP
         new.index = max(log_index + old.shift, new.index + leap)
         new.shift = new.index - log_index
@@ -100,6 +101,8 @@ class Incoming:
             _keep_ingress(old, new)
         if new.cluster_id == old.cluster_id and old.feature_level >= LOG_ARCHIVE_SINCE:
             keep_log_owners(old, new)
+        elif old.feature_level >= LOG_ARCHIVE_SINCE:
+            note_recovery(new, snapshot_index)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         _settle_volumes(new)

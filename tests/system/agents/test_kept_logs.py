@@ -1,7 +1,9 @@
 """The logs of terminated allocations outlast their directories and records, within a budget."""
 
 import json
+import os
 import subprocess
+import sys
 
 import pytest
 
@@ -104,6 +106,40 @@ def test_a_purge_deletes_logs_and_a_new_namespace_never_sees_them(make_agent):
     wait_for("their deletion", lambda: not on_disk(agent, r"^\(first\|second\|third\)$"))
 
 
+@pytest.mark.parametrize("first_without_launches", [False, True])
+def test_a_purge_with_launches_deletes_their_logs(make_agent, first_without_launches):
+    agent = start(make_agent)
+    agent.run("job", "run", agent.job(batch("work", "echo private", job="parameterized {}")))
+    for _ in range(2):
+        agent.run("job", "dispatch", "-wait", "work")
+    if first_without_launches:
+        assert "-launches" in agent.run("job", "stop", "-purge", "work").stderr
+    agent.run("job", "stop", "-purge", "-launches", "work")
+    wait_for("their deletion", lambda: not on_disk(agent, "^private"), 90)
+
+
+def test_following_a_parent_shows_each_new_launch_once(make_agent, tmp_path):
+    agent = start(make_agent)
+    job = 'parameterized { meta_required = ["word"] }'
+    agent.run("job", "run", agent.job(batch("work", "echo $NOMAD_META_word", job=job)))
+    agent.run("job", "dispatch", "-wait", "-meta", "word=before", "work")
+    output = tmp_path / "output"
+    command = [sys.executable, "-m", "daemon.cli.main", "job", "logs", "-address", f"ipc://{agent.socket}"]
+    with (
+        output.open("w") as file,
+        subprocess.Popen([*command, "-f", "-since", "1h", "work"], stdout=file) as logs,
+    ):
+        try:
+            wait_for("the old launch", lambda: "before" in output.read_text(), 60)
+            for word in ("one", "two"):
+                agent.run("job", "dispatch", "-wait", "-meta", f"word={word}", "work")
+            agent.run("job", "stop", "work")
+            assert logs.wait(60) == 0
+        finally:
+            logs.kill()
+    assert sorted(output.read_text().split()[1::2]) == ["before", "one", "two"]
+
+
 def test_the_id_of_a_collected_job_is_no_prefix_of_another(make_agent):
     agent = start(make_agent)
     finish(agent, "one", batch("one", "echo output"))
@@ -141,7 +177,7 @@ def test_ten_times_the_budget_stays_within_it_and_spares_a_quiet_job(make_agent)
         finish(agent, "noisy", batch("noisy", script, task="logs { max_file_size = 1 }"))
         said = agent.run("job", "logs", "-since", "1h", "-grep", "end", "noisy")
         assert f"end{run}" in said.stdout
-        assert "has deleted logs from before" in said.stderr
+        assert "has deleted some logs from before" in said.stderr
         assert "were rotated out" in said.stderr
         assert "were rotated out" in agent.run("job", "logs", "-all", "-grep", "end", "noisy").stderr
         folders = [agent.directory / "data/alloc/.logs", *agent.directory.glob("data/alloc/*/alloc/logs")]
@@ -157,8 +193,27 @@ def test_logs_go_when_the_disk_fills(make_agent, tmp_path):
         finish(agent, "a", batch("a", "yes output$(printf %01000d 0) | head -n 5000"))
         collect(agent)
         assert on_disk(agent, "^output")
+        agent.stop()
+        agent.start()
         small.fill()
         wait_for("the gap", lambda: "for lack of room" in agent.run("job", "logs", "a", check=False).stderr)
         small.free()
         assert not on_disk(agent, "^output")
+        agent.stop()
+
+
+@pytest.mark.root
+def test_logs_whose_directory_is_gone_survive_a_power_loss(make_agent, tmp_path):
+    with disk(tmp_path / "agent/data/alloc", 600) as small:
+        agent = start(make_agent)
+        finish(agent, "a", batch("a", "echo precious"))
+        collect(agent)
+        # commits the journal, and with it the removal of the directory
+        with (small.place / "other").open("w") as file:
+            os.fsync(file.fileno())
+        small.lose_power()
+        agent.stop()
+        small.replug()
+        agent.start()
+        assert words(agent, "-since", "1h", "a") == ["precious"]
         agent.stop()

@@ -11,11 +11,20 @@ from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey, KeyRole
+from daemon.model.log_archive import ArchivedLogs
+from daemon.model.scopes import Namespace
 from daemon.model.server import ServerRecord
 from daemon.model.tasks import TaskState
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.changes import Changes
-from daemon.state.commands import AllocClientUpdate, AnyCommand, ClientUpdate, JobRegister
+from daemon.state.commands import (
+    AllocClientUpdate,
+    AnyCommand,
+    ClientUpdate,
+    JobDeregister,
+    JobRegister,
+    NamespaceUpsert,
+)
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import ClusterInit, FeatureLevelSet, MembersSet, RestoreEnd, RestorePart
 from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse, KeyEnrol, KeysRevoke
@@ -201,3 +210,44 @@ def test_a_restore_revives_no_join_token() -> None:
         each.restore(data)
         again = State.restore(each.state.snapshot().pieces())
         assert again.restored_index and {row.status(3) for row in again.table("join_tokens").values()} == left
+
+
+def test_a_recovery_keeps_the_logs_of_newer_jobs_until_they_are_purged() -> None:
+    lost, recovered = Cluster("one"), Cluster("two")
+    for cluster in (lost, recovered):
+        cluster.apply(FeatureLevelSet(time_ns=1, level=5))
+    data = lost.saved()
+    index = lost.apply(register("newer")).index
+    recovered.restore(data)
+
+    def is_kept(namespace: str) -> bool:
+        ids = {"alloc_id": "a", "job_id": "newer", "top_job_id": "newer", "group": "g"}
+        logs = ArchivedLogs(namespace=namespace, create_index=index, ended_ns=1, **ids)
+        owner = recovered.state.kept_logs(namespace, "newer")
+        return owner is not None and owner.includes(logs)
+
+    assert is_kept("default")
+    assert not is_kept("a-namespace-that-the-snapshot-lacks")
+    recovered.restore(recovered.saved())
+    recovered.apply(register("newer"))
+    assert is_kept("default")
+    recovered.apply(JobDeregister(time_ns=3, namespace="default", job_id="newer", purge=True))
+    assert not is_kept("default")
+
+
+def test_logs_are_hidden_but_kept_while_a_restore_has_taken_their_namespace_away() -> None:
+    cluster = Cluster("one")
+    cluster.apply(FeatureLevelSet(time_ns=1, level=5))
+    wrong = cluster.saved()
+    team = NamespaceUpsert(time_ns=1, namespace=Namespace(name="team"))
+    cluster.apply(team)
+    index = cluster.apply(
+        JobRegister(time_ns=1, job=msgspec.structs.replace(job("a"), namespace="team"))
+    ).index
+    right = cluster.saved()
+    cluster.restore(wrong)
+    assert cluster.state.kept_logs("team", "a").first_index == index
+    cluster.apply(team)
+    assert cluster.state.logs_of("team", "a") is None
+    cluster.restore(right)
+    assert cluster.state.logs_of("team", "a").first_index == index
