@@ -187,9 +187,9 @@ _ADVICE = {
     Role.READER: "this key may only read; `encamp operator keys create` without -read-only creates one that may write",
     Role.HTTP: "only agents call it, and it is not available over HTTP",
     Role.GUEST: "this key has no rights of its own; it needs a token, and servers with `acl { enabled = true }`",
-    Role.NODE: "a node's key is valid only for its node; commands need an operator's key: use the operator.key of "
-    "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file; or run the "
-    "command on a server, or with an ACL token",
+    Role.NODE: "a node's key is valid only for its node; run the command on a server, or with an ACL token, which "
+    "`encamp cluster invite` creates. In a cluster that was set up by hand, commands need an operator's key: use "
+    "its operator.key with -key-file, or add that key to this agent's key_file",
     Role.STRANGER: "this key is unknown; a node enrolls with the join key in its key_file",
 }
 

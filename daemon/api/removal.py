@@ -1,8 +1,9 @@
 """Messages about the removal of a machine from the cluster. Pure."""
 
-from daemon.api.access import InCluster
-from daemon.api.base import Answer, Empty, IdQuery, Write
+from daemon.api.access import InCluster, Servers, Target
+from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.volume_data import ArrivingTask
 
 
 class RemovalPlan(Answer, frozen=True, kw_only=True):
@@ -16,11 +17,17 @@ class RemovalPlan(Answer, frozen=True, kw_only=True):
     is_ingress: bool = False
     #: the servers that stay.
     servers: tuple[str, ...] = ()
+    #: some of the nodes that are down, and so do not learn which servers stay.
+    absent_nodes: tuple[str, ...] = ()
     #: namespace and id of the jobs that run there, and of those among them that move with their volumes.
     jobs: tuple[tuple[str, str], ...] = ()
     jobs_with_data: tuple[tuple[str, str], ...] = ()
+    #: the system, periodic and batch jobs that no other node suits.
+    tied_jobs: tuple[tuple[str, str], ...] = ()
     #: the names of the volumes that must move.
     volumes: tuple[str, ...] = ()
+    #: the names of the copies that a restore or a move has replaced. Their records end with the node.
+    replaced_copies: tuple[str, ...] = ()
     #: data that encamp does not manage. Only the operator knows whether it is needed, or on shared storage.
     data_left: tuple[str, ...] = ()
     #: why it cannot be removed, each with a remedy.
@@ -33,7 +40,26 @@ class RemoveRequest(Write, frozen=True, kw_only=True):
     id: str
 
 
+class PreflightRequest(Query, frozen=True, kw_only=True):
+    """From a server to the node `id`: could it start these tasks?"""
+
+    id: str
+    tasks: tuple[ArrivingTask, ...] = ()
+
+
+class PreflightResponse(Answer, frozen=True, kw_only=True):
+    """Why tasks could not start."""
+
+    problems: tuple[str, ...] = ()
+
+
 # fmt: off
+REMOVAL_PREFLIGHT = Operation(
+    "Machine.PreflightRemoval", IdQuery, PreflightResponse, Kind.LEADER_READ,
+    needs=InCluster("cluster:manage"), http=None)
+NODE_PREFLIGHT = Operation(
+    "ClientTasks.Preflight", PreflightRequest, PreflightResponse, Kind.READ, served_by="node",
+    needs=Servers(of=Target("node")), http=None)
 REMOVAL_PLAN = Operation(
     "Machine.PlanRemoval", IdQuery, RemovalPlan, Kind.LEADER_READ, needs=InCluster("cluster:manage"), http=None)
 MACHINE_REMOVE = Operation(

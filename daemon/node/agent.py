@@ -55,6 +55,7 @@ from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
 from daemon.node.network import plan
 from daemon.node.ports import ServerPort
+from daemon.node.preflight import PreflightEndpoints
 from daemon.node.report import Reporter
 from daemon.node.restart import announce_stop
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -125,7 +126,7 @@ class NodeAgent:
         self._meta = NodeMeta(config.client.meta, self._store, lambda: self._heartbeat.changed())
         self._vaults = Vaults(config.vaults, self._store, lambda: self._heartbeat.changed())
         self._space = DiskSpace(
-            config, self._machine.disk, self._store, self.runners.values, lambda: self._heartbeat.changed()
+            config, self._machine.disk, self._store, self.runners.values, self._space_changed
         )
         self.volume_disks = VolumeDisks(
             self._machine.volume_probe, self._volume_paths, lambda: self._heartbeat.changed()
@@ -156,6 +157,7 @@ class NodeAgent:
         )
         self.shutdown = Shutdown(self.runners, lambda is_absent: self._heartbeat.set_absent(is_absent))
         self.volume_endpoints = VolumeEndpoints(lambda: self._volumes)
+        self.preflight_endpoints = PreflightEndpoints(lambda name: self._drivers.get(name))
         self.usage = UsageRecorder(self._machine.usage, lambda: self._probes.resources(config))
 
     @property
@@ -399,6 +401,10 @@ class NodeAgent:
     def _view(self) -> NodeView:
         view = NodeView.of(self.node, self.config.region, self._host_env)
         return replace(view, name_servers=self._consul.name_servers) if self._consul is not None else view
+
+    def _space_changed(self) -> None:
+        self._heartbeat.changed()
+        self._collector.wake()
 
     def _drivers_changed(self) -> None:
         if self._consul is not None:

@@ -198,7 +198,11 @@ class ServerContext:
             return key.creators if key is not None else ()
         token = self.state.acl.tokens.get(call.bearer.id)
         chain = (call.bearer.id, *(token.creators if token is not None else ()))
-        return chain if len(chain) <= 2 * _CHAIN_END else chain[:_CHAIN_END] + chain[-_CHAIN_END:]
+        return _both_ends(chain)
+
+    def authors(self, call: Call, earlier: tuple[str, ...]) -> tuple[str, ...]:
+        """For an auth method or binding rule that the caller writes. `earlier`: its creators so far."""
+        return _both_ends(tuple(dict.fromkeys((*self.creators(call), *earlier))))
 
     def submitter(self, call: Call) -> str:
         """Like `who`, for a job's history; "" while an older server could not read it."""
@@ -252,3 +256,9 @@ class ServerContext:
             create_time_ns=now,
             modify_time_ns=now,
         )
+
+
+def _both_ends(chain: tuple[str, ...]) -> tuple[str, ...]:
+    if len(chain) <= 2 * _CHAIN_END:
+        return chain
+    return chain[:_CHAIN_END] + chain[-_CHAIN_END:]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -18,7 +19,7 @@ from daemon.model.addresses import host_port, is_loopback, is_public, parse_ip
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.template.sources import Interface
 from plugins.fingerprint.network import ordered
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 
 _BRIDGE_IPV6 = "fd00:a110:c8::/80"
 
@@ -142,6 +143,22 @@ def configure(machine: Machine, command: str, settings: Mapping[str, Any]) -> Ag
     machine.will_create(data_dir)
     private_directory(data_dir, passable=True)
     return config
+
+
+def add_servers(machine: Machine, config: AgentConfig, servers: Sequence[str]) -> bool:
+    """Let a node find its cluster again after all its servers were replaced. False: the file was not changed."""
+    if config.server.enabled or not machine.config_file.exists():
+        return False
+    if not set(config.client.servers).isdisjoint(servers):
+        return False
+    text = machine.config_file.read_text()
+    added = "".join(f'"{address}", ' for address in sorted(servers))
+    changed = re.sub(r"(?m)^ *servers *= *\[", lambda start: start[0] + added, text, count=1)
+    if changed == text:
+        return False
+    replace_private_file(machine.config_file, changed.encode(), sync=True)
+    machine.config_file.chmod(0o644)
+    return True
 
 
 @contextmanager

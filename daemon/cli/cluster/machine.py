@@ -34,6 +34,7 @@ T = TypeVar("T")
 START_S = 330.0
 _POLL_S = 0.1
 _UNITS, _STARTING = "units", "starting"
+_REMOVED = "removed from its cluster\n"
 _ENVIRONMENT = Path("/etc/default/encamp")
 _LOG_LINES = 8
 
@@ -172,6 +173,14 @@ class Machine:
             if not Path("/etc/systemd/system/encamp.service").exists():
                 self._record(_UNITS)
             _run(*python_command("daemon.cli.main", "operator", "install-service", "-role", role))
+
+    def mark_uninstalled(self, *, was_removed: bool) -> None:
+        self.uninstalled_mark.write_text(_REMOVED if was_removed else "")
+
+    @property
+    def was_removed(self) -> bool:
+        """Whether an uninstallation has kept the data of a server that its cluster no longer has."""
+        return self.uninstalled_mark.exists() and self.uninstalled_mark.read_text() == _REMOVED
 
     def reinstall(self, config: AgentConfig) -> bool:
         """Start the agent with the data that an uninstallation has kept. False: there was none. Raises: Unavailable."""

@@ -156,7 +156,7 @@ def delete(session: Session, accessor: str, cascade: bool) -> None:
     Its streams, such as followed logs and shells, are closed immediately. With the accessor, -cascade also
     works after the deletion.
     """
-    from daemon.cli.token_descendants import descendants
+    from daemon.cli.token_descendants import descendants, revoke_all
 
     accessor, own = _accessor_of(session, accessor), _own_accessor(session)
     # first, so that it creates nothing more; but the command needs its own token to the end
@@ -164,22 +164,21 @@ def delete(session: Session, accessor: str, cascade: bool) -> None:
         try:
             _delete(session, accessor)
         except NotFound:
-            if not (cascade and any(descendants(session, accessor))):
+            if not (cascade and any(descendants(session, {accessor}))):
                 raise
+    remaining = revoke_all(session, accessor, spared=own) if cascade else descendants(session, {accessor})
     left = []
-    for each in descendants(session, accessor):
-        if cascade and each.revoke is not None and each.id != own:
-            session.call(each.revoke, id=each.id)
-            session.console.line(clean(f"Revoked {each.text}."))
-        else:
-            left.append(clean(f"  - {each.text}{', which you are using' if own and each.id == own else ''}"))
+    for descendant in remaining:
+        is_in_use = own and descendant.id == own
+        left.append(clean(f"  - {descendant.text}{', which you are using' if is_in_use else ''}"))
     if accessor == own:
         _delete(session, accessor)
     if left:
-        advice = ["`encamp cluster remove NAME` removes a machine."]
         if not cascade:
-            advice.insert(0, f"`encamp acl token delete -cascade {accessor}` revokes the tokens and keys.")
-        session.console.warn("\n".join(["that token has created these, which keep working:", *left, *advice]))
+            left.append(f"`encamp acl token delete -cascade {accessor}` revokes the tokens and keys.")
+        session.console.warn(
+            "\n".join(["that token has created or changed these, which keep working:", *left])
+        )
 
 
 def _delete(session: Session, accessor: str) -> None:

@@ -21,7 +21,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobHealth, JobType
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.policies import Constraint, UpdateStrategy
@@ -40,7 +40,7 @@ _MESSAGE = "the machine is being removed"
 @click.argument("machine", shell_complete=complete.nodes)
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Show the plan, and change nothing.")
-@option("-allow-outage", is_flag=True, help="Go on although some services have no place on the other nodes.")
+@option("-allow-outage", is_flag=True, help="Go on although some jobs have no place on the other nodes.")
 @option(
     "-leave-data", is_flag=True, help="Go on although static volumes or the mounts of containers stay behind."
 )
@@ -53,15 +53,16 @@ def remove(
     MACHINE is its name, or the id of its node or server. The command refuses to lose the quorum or the only copy of a
     volume. After an interruption, run it again.
     """
-    plan = session.call(api.REMOVAL_PLAN, id=machine)
+    plan = _first_plan(session, machine)
     id_ = plan.node_id or plan.server_id
     if not id_:
         session.console.line(clean(f"{plan.name} has been removed already."))
         return
     obstacles = plan.obstacles
     unplaceable = [] if obstacles else list(_without_a_place(session, plan))
-    names = ", ".join(map("/".join, unplaceable))
-    if unplaceable and not allow_outage:
+    names = ", ".join(map("/".join, (*unplaceable, *plan.tied_jobs)))
+    # the jobs of a dead machine have lost their place already
+    if names and not plan.is_down and not allow_outage:
         advice = "add a node, change or scale the jobs, or use -allow-outage"
         obstacles += (f"the other nodes have no place for all of {names}; {advice}",)
     if plan.data_left and not leave_data:
@@ -75,6 +76,8 @@ def remove(
     ):
         return
     if plan.node_id and not plan.is_down:
+        if not allow_outage:
+            _require_startable(session, plan)
         _drain(session, plan, unplaceable)
         if not allow_outage:
             _require_running(session, plan)
@@ -85,6 +88,18 @@ def remove(
     session.console.lines(map(clean, _afterwards(plan)))
 
 
+def _first_plan(session: Session, machine: str) -> RemovalPlan:
+    try:
+        return session.call(api.REMOVAL_PLAN, id=machine)
+    except Unavailable as error:
+        if not error.details.get("no_leader"):
+            raise
+        advice = (
+            "A removal needs a quorum. If the other servers are lost for good, see `encamp help recovery`"
+        )
+        raise Unavailable(f"{error.message}\n{advice}") from None
+
+
 def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
     if plan.jobs:
         yield f"move its services to other nodes, and wait for its batch jobs ({many(len(plan.jobs), 'job')})"
@@ -92,6 +107,8 @@ def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
         yield f"move these volumes, whose jobs pause for that: {', '.join(plan.volumes)}"
     if unplaceable:
         yield f"stop its instances of {unplaceable}, which have no other place"
+    if plan.replaced_copies:
+        yield f"forget these earlier copies of volumes, which stay only on its disk: {', '.join(plan.replaced_copies)}"
     if plan.data_left:
         yield f"leave behind {', '.join(plan.data_left)}"
     if plan.is_ingress:
@@ -127,6 +144,17 @@ def _elsewhere(job: Job, node_id: str) -> Job:
     )
     away = Constraint(l_target="${node.unique.id}", operand="!=", r_target=node_id)
     return replace(job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None)
+
+
+def _require_startable(session: Session, plan: RemovalPlan) -> None:
+    """After the confirmation, because the other nodes pull images for it. Raises: Conflict."""
+    if problems := session.call(api.REMOVAL_PREFLIGHT, id=plan.node_id, timeout_s=_CHANGE_S).problems:
+        lines = [
+            f"{plan.name} was not removed, and nothing was stopped:",
+            *(f"  - {problem}" for problem in problems),
+            "Give another node what these jobs need, or add -allow-outage",
+        ]
+        raise Conflict("\n".join(map(clean, lines)))
 
 
 def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str]]) -> None:
@@ -211,5 +239,10 @@ def _afterwards(plan: RemovalPlan) -> Iterator[str]:
     if plan.server_id:
         yield "The cluster key is still on its disk. Erase that, or rotate the key: `encamp help encryption`."
         yield "Contexts and join tokens that know no other server have stopped working; see `encamp context set`."
+        if plan.absent_nodes:
+            yield (
+                f"These nodes are down: {', '.join(plan.absent_nodes)}. One that knows none of the remaining servers "
+                "needs `encamp cluster join` with a new token when it returns; it keeps its data."
+            )
         if len(plan.servers) == 2:
             yield "With two servers, the failure of either stops all changes; add one, or remove one more."

@@ -83,6 +83,8 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
             if not Path(config.key_file).exists():
                 machine.create(Path(config.key_file), key_text(Kind.CLUSTER, new_cluster_key()) + "\n")
             _first_start(machine, config)
+        elif machine.was_removed:
+            raise Conflict(f"this server was removed from its cluster; {_anew(machine, config)}")
         elif not (
             machine.config_file.exists() and machine.config_file.read_text().startswith(f"{MARK} init")
         ):
@@ -160,7 +162,8 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
     """Add this machine to a cluster, as the node or server that TOKEN is for. `-` reads the token from stdin.
 
     First checks the cluster's identity, the version, the clock and the ports. A join that fails leaves the machine as
-    it was. Running it again changes nothing, unless the cluster no longer accepts the key of this node.
+    it was. Running it again changes nothing, unless the cluster no longer accepts the key of this node, or has
+    replaced all servers that the node was configured with.
     """
     joiner = Joiner(read_ticket(sys.stdin.read(CHARS_MAX) if text == "-" else text))
     console, machine, choices = Console(settings_of(ctx).color), Machine(folder), _choices(options)
@@ -176,9 +179,13 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
                     f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
                 )
             _redeem(joiner, config)
+            configure.add_servers(machine, config, joiner.ticket.servers)
             machine.reinstall(config)
             machine.stop(config)
             machine.start(config)
+        elif configure.add_servers(machine, config, joiner.ticket.servers):
+            machine.reinstall(config)
+            machine.restart(config)
         elif machine.is_unfinished:
             machine.start(config)
         else:
@@ -335,7 +342,8 @@ def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> 
 def _anew(machine: Machine, config: AgentConfig) -> str:
     return (
         f"nothing was changed. To start anew, drain and stop the agent, and move {machine.config_dir} and "
-        f"{config.data_dir}, which holds its volumes, away"
+        f"{config.data_dir}, which holds its volumes, away; or delete both with `encamp uninstall -purge "
+        "-keep-program`"
     )
 
 

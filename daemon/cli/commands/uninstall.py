@@ -26,12 +26,17 @@ from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.server import REMOVED
+from daemon.node.network.programs import NAMESPACES
 from daemon.rpc.local_agents import answers, live_sockets
-from plugins import mounts
+from plugins import memory_files, mounts
+from plugins.cgroups.detect import SLICE
 from plugins.folder import Folder
 
 _COMMAND = Path("/usr/local/bin/encamp")
 _POLL_S = 0.5
+_KEY_FILES = ("cluster.key", "node.key", "operator.key")
+#: the folders of a data_dir in which the agent mounts something.
+_WITH_OWN_MOUNTS = ("alloc", "drivers", "csi", "client")
 
 
 @command("uninstall", example="sudo encamp uninstall\nsudo encamp uninstall -purge -keep-program")
@@ -76,22 +81,24 @@ def uninstall(
         raise Conflict(
             f"{machine.config_dir} has no configuration, but an agent runs at {sockets[0]}; add -dir"
         )
-    if config is not None and not force:
-        _require_removed(machine, config, console)
+    was_removed = config is not None and not force and _require_unneeded(machine, config, console)
     if purge and data_dir.exists():
         _require_only_ours(data_dir)
+        _require_no_disks(data_dir)
     if not confirm_plan(
         console, "Uninstalling", _steps(kept, program, purge=purge), yes=yes, dry_run=dry_run
     ):
         return
     if config is not None:
-        machine.uninstalled_mark.touch()
+        machine.mark_uninstalled(was_removed=was_removed)
     _stop(machine, config or AgentConfig(data_dir=str(data_dir)), console, is_service=folder is None)
     if folder is None:
         install_service.remove_units(console)
+        _remove_shared_leftovers()
     if purge:
-        for path in kept:
-            _delete(path)
+        if data_dir.exists():
+            _delete_data(data_dir)
+        _delete_configuration(machine, console)
         if folder is None:
             Path("/etc/default/encamp").unlink(missing_ok=True)
     elif kept:
@@ -124,16 +131,18 @@ def _session(machine: Machine, config: AgentConfig, console: Console) -> Iterato
         yield Session(connection, settings, console)
 
 
-def _require_removed(machine: Machine, config: AgentConfig, console: Console) -> None:
-    """Raises: Conflict."""
+def _require_unneeded(machine: Machine, config: AgentConfig, console: Console) -> bool:
+    """Returns whether its cluster has removed this server. Raises: Conflict."""
     if machine.uninstalled_mark.exists() and not answers(machine.socket(config)):
-        return
+        return machine.was_removed
     try:
         with _session(machine, config, console) as session:
+            if config.server.enabled and not _is_member(session, config):
+                return True
             has_others = _has_others(session, config)
     except EncampError as error:
         if REMOVED in error.message or (not config.server.enabled and _is_locked_out(error)):
-            return
+            return config.server.enabled
         raise Conflict(
             f"cannot tell whether a cluster still needs this machine: {error}\n"
             "Start its agent, and try again. If the machine was removed, or its cluster is gone, add -force"
@@ -143,6 +152,12 @@ def _require_removed(machine: Machine, config: AgentConfig, console: Console) ->
             f"this machine is still a part of a cluster, which may need its vote, its tasks or its data. Run "
             f"`encamp cluster remove {config.name}` on a server first; to end the whole cluster, add -force"
         )
+    return False
+
+
+def _is_member(session: Session, config: AgentConfig) -> bool:
+    servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
+    return any(server.name == config.name for server in servers)
 
 
 def _has_others(session: Session, config: AgentConfig) -> bool:
@@ -152,8 +167,6 @@ def _has_others(session: Session, config: AgentConfig) -> bool:
         session.call(api.NODE_GET, id=own_id)
         return True
     servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
-    if all(server.name != config.name for server in servers):
-        return False
     nodes = (node for page in session.pages(api.NODE_LIST) for node in page.nodes)
     return len(servers) > 1 or any(node.id != own_id and node.status != "down" for node in nodes)
 
@@ -190,14 +203,52 @@ def _require_only_ours(data_dir: Path) -> None:
         )
 
 
-def _delete(path: Path) -> None:
+def _require_no_disks(path: Path, *, besides_tasks: bool = True) -> None:
     """The path itself may be a disk, or a link to one. Raises: Conflict."""
     real = path.resolve()
-    if disks := [each for each in mounts.mounts_below(real) if each != real]:
-        raise Conflict(
-            f"{path} was not deleted, because a disk is mounted at {disks[0]}; unmount it, and try again"
+    for mount in mounts.mounts_below(real):
+        parts = mount.relative_to(real).parts
+        is_of_task = len(parts) > 1 and parts[0] in _WITH_OWN_MOUNTS
+        if parts and not (besides_tasks and is_of_task):
+            raise Conflict(
+                f"{path} was not deleted, because a disk is mounted at {mount}; unmount it, and try again"
+            )
+
+
+def _remove_shared_leftovers() -> None:
+    """Other programs may use these too, so only empty ones go."""
+    for hierarchy in Path("/sys/fs/cgroup").glob("*/"):
+        for folder, _, _ in os.walk(hierarchy / SLICE, topdown=False):
+            with suppress(OSError):
+                os.rmdir(folder)
+    for place in memory_files.places():
+        with suppress(OSError):
+            os.rmdir(Path(place, "encamp-0"))
+    with suppress(OSError):
+        if not any(NAMESPACES.iterdir()):
+            mounts.unmount_below(NAMESPACES)
+            NAMESPACES.rmdir()
+
+
+def _delete_configuration(machine: Machine, console: Console) -> None:
+    """The folder may have had other files before the setup."""
+    for file in machine.config_dir.glob("*"):
+        if file.suffix in (".hcl", ".json") or file.name in _KEY_FILES:
+            file.unlink()
+    machine.finish()
+    machine.uninstalled_mark.unlink(missing_ok=True)
+    if others := sorted(file.name for file in machine.config_dir.glob("*")):
+        console.warn(
+            f"encamp has not written these in {machine.config_dir}, so they stay: {', '.join(others)}"
         )
-    with Folder.at(real) as folder:
+    with suppress(OSError):
+        machine.config_dir.rmdir()
+
+
+def _delete_data(path: Path) -> None:
+    """Raises: Conflict."""
+    _require_no_disks(path, besides_tasks=False)
+    with Folder.at(path.resolve()) as folder:
         for name in set(folder.names()) - {"lost+found"}:
             folder.remove(name)
     with suppress(OSError):

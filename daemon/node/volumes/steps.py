@@ -30,13 +30,13 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.volume import DynamicVolume, Step
+from daemon.node.preflight import require_startable
 from daemon.node.volumes.backups import Backups
 from daemon.node.volumes.mirror import Mirror, batches
 from daemon.node.volumes.pause import Volumes, await_ends, check_replaceable
 from daemon.node.volumes.site import Site
 from daemon.rpc.timeouts import NODE_DISK_CALL_S, NODE_REPORT_CALL_S
 from plugins.driver import DriverError
-from plugins.supervisor.users import find_account
 
 log = logging.getLogger("encamp.volumes")
 
@@ -141,12 +141,7 @@ class Steps:
             images = page.images
         for task in grant.tasks:
             digests = images.get(str(task.config.get("image")), ())
-            try:
-                if task.user:
-                    await in_thread(find_account, task.user)
-                await self._site.driver(task.driver).preflight(task.config, task.namespace, digests)
-            except DriverError as error:
-                raise Conflict(f'job "{task.job_id}" could not start: {error.message}') from None
+            await require_startable(task, self._site.driver, digests)
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
         orders, record = grant.orders, self._record

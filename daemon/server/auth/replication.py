@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.resource import Resource
-from daemon.model.acl import ParsedPolicy, as_kind
+from daemon.model.acl import CREATORS_SINCE, ParsedPolicy, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.quota import QuotaSpec
@@ -72,6 +72,16 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
 
         return Shared(resource.row, put, delete, **more)
 
+    def at_our_level(put: Callable[[Any], Awaitable[object]]) -> Callable[[Any], Awaitable[object]]:
+        """The authoritative region may have been upgraded first."""
+
+        def put_readable(row: Any) -> Awaitable[object]:
+            if context.state.feature_level < CREATORS_SINCE:
+                row = replace(row, creators=())
+            return put(row)
+
+        return put_readable
+
     methods = MethodStore(context, tokens)
     put_quota = by(partial(c.QuotaUpsert, region=context.region), "quota")
     own = {
@@ -80,9 +90,11 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
         api.NAMESPACES: shared(api.NAMESPACES, by(c.NamespaceUpsert, "namespace")),
         api.POLICIES: shared(api.POLICIES, by(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
         api.ROLES: shared(api.ROLES, by(c.RolePut, "role")),
-        api.AUTH_METHODS: shared(api.AUTH_METHODS, methods.put, sent=methods.open),
-        api.BINDING_RULES: shared(api.BINDING_RULES, by(c.BindingRulePut, "rule")),
-        api.TOKENS: shared(api.TOKENS, tokens.put, sent=tokens.open, is_shared=lambda row: row.global_),
+        api.AUTH_METHODS: shared(api.AUTH_METHODS, at_our_level(methods.put), sent=methods.open),
+        api.BINDING_RULES: shared(api.BINDING_RULES, at_our_level(by(c.BindingRulePut, "rule"))),
+        api.TOKENS: shared(
+            api.TOKENS, at_our_level(tokens.put), sent=tokens.open, is_shared=lambda row: row.global_
+        ),
     }
     return {
         each.table: own.get(each) or shared(each, by(c.PLAIN_COMMANDS[each.table].put, "row"))

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from msgspec.structs import replace
 
 from daemon.config.settings import ServerSettings
-from daemon.model.acl import CREATORS_SINCE, Link, SealedToken, Token, TokenStub, as_kind
+from daemon.model.acl import Link, SealedToken, Token, TokenStub, as_kind
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import NotFound
 from daemon.server.context import ServerContext
@@ -51,9 +51,6 @@ class TokenStore:
     async def put(self, token: Token, *, is_update: bool = False, reset_index: int | None = None) -> Token:
         """Store a token as it is. Returns it with its indexes."""
         await self.need_key()
-        if self._context.state.feature_level < CREATORS_SINCE:
-            # the authoritative region may have been upgraded first
-            token = replace(token, creators=())
         secret = self.encrypter.seal_secret("acl_tokens", token.accessor_id, token.secret_id)
         sealed = as_kind(SealedToken, token, hash=hash_of(token.secret_id), secret=secret)
         now_ns = self._context.clock.now_ns()

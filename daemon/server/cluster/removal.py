@@ -7,17 +7,21 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from daemon.api.removal import RemovalPlan
-from daemon.model.enums import JobType
+from daemon.fleet.fleet import Fleet
+from daemon.model.enums import JobType, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.job import Job, TaskGroup
 from daemon.model.local_data import writable_mounts
 from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force
 from daemon.server.cluster.health import ALIVE
+from daemon.server.cluster.other_places import tied_jobs
 from daemon.state.state import State
 
 #: a shorter prefix could be a mistyped name.
 _PREFIX_MIN = 8
+_NAMES_MAX = 10
 _WITHOUT_DATA = ("/dev/", "/proc/", "/sys/", "/run/", "/var/run/", "/etc/localtime", "${NOMAD_")
 #: raises Conflict for a volume that no other node can take.
 TryMove = Callable[[DynamicVolume], object]
@@ -69,7 +73,7 @@ def find_machine(state: State, servers: Sequence[ServerHealth], text: str) -> Ma
 
 def _machines(state: State, servers: Sequence[ServerHealth]) -> Iterator[Machine]:
     """The node in a server's process has that server's name, and no key of its own."""
-    nodes = {node.id: node for node in state.nodes()}
+    nodes = {node.id: node for node in (*state.nodes(), *_collected_nodes(state))}
     for server in servers:
         own = [
             node
@@ -85,7 +89,21 @@ def _machines(state: State, servers: Sequence[ServerHealth]) -> Iterator[Machine
     yield from (Machine(node.name, node) for node in nodes.values())
 
 
-def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_move: TryMove) -> RemovalPlan:
+def _collected_nodes(state: State) -> Iterator[Node]:
+    """The servers delete the record of a node that is down for a day. It could still return, and have volumes."""
+    unnamed = {volume.node_id for volume in state.table("volumes").values() if volume.node_id}
+    unnamed.update(state.routes.settings.approved)
+    names = {node_id: node_id for node_id in unnamed}
+    names |= {key.node_id: key.name for key in state.keys.all() if key.node_id and not key.revoked}
+    names |= {row.id: row.name for row in state.table("lost_nodes").values()}
+    for node_id, name in sorted(names.items()):
+        if state.node(node_id) is None and not state.scopes.removal_refusal(node_id):
+            yield Node(id=node_id, name=name, status=NodeStatus.DOWN)
+
+
+def plan(
+    state: State, servers: Sequence[ServerHealth], machine: Machine, fleet: Fleet, try_move: TryMove
+) -> RemovalPlan:
     node, server = machine.node, machine.server
     node_id = node.id if node else ""
     volumes = [volume for volume in volumes_on(state, node_id) if not is_leftover(volume)]
@@ -93,10 +111,12 @@ def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_mo
         alloc for alloc in state.allocs_by_node(node_id) if not (alloc.client_terminal or machine.is_down)
     )
     users = (alloc for volume in volumes for alloc, _ in state.volumes.uses(volume))
+    tied = list(tied_jobs(state, fleet, node_id)) if node else []
     obstacles = [quorum_obstacle(servers, server)] if server else []
     if node is not None:
         obstacles += (_volume_obstacle(node, volume, try_move) for volume in volumes)
         obstacles += _skipped_by_drains(state, node, volumes)
+        obstacles += _last_reachable_copies(state, node)
         obstacles += _fixed_data(state, node)
         obstacles.append(_ingress_obstacle(state, node))
     return RemovalPlan(
@@ -108,12 +128,23 @@ def plan(state: State, servers: Sequence[ServerHealth], machine: Machine, try_mo
         is_leader=server is not None and server.leader,
         is_ingress=node_id in state.routes.settings.approved,
         servers=tuple(sorted(other.name for other in servers if other is not server)),
+        absent_nodes=_absent_nodes(state, servers) if server else (),
         jobs=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in live})),
         jobs_with_data=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in users})),
+        tied_jobs=tuple(sorted(job.key for job in tied if job.type is not JobType.SERVICE)),
         volumes=tuple(sorted(volume.name for volume in volumes)),
-        data_left=tuple(sorted(set(_unmanaged_data(state, node)))) if node else (),
+        replaced_copies=tuple(
+            sorted(volume.name for volume in volumes_on(state, node_id) if volume.superseded_by)
+        ),
+        data_left=tuple(sorted(set(_unmanaged_data(state, node, tied)))) if node else (),
         obstacles=tuple(dict.fromkeys(filter(None, obstacles))),
     )
+
+
+def _absent_nodes(state: State, servers: Sequence[ServerHealth]) -> tuple[str, ...]:
+    machines = _machines(state, servers)
+    names = sorted(machine.name for machine in machines if machine.is_down and machine.server is None)
+    return tuple(names[:_NAMES_MAX])
 
 
 def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> str:
@@ -164,15 +195,40 @@ def _skipped_by_drains(state: State, node: Node, volumes: Sequence[DynamicVolume
             )
 
 
+def _last_reachable_copies(state: State, node: Node) -> Iterator[str]:
+    """The node to which a volume has moved may have failed since."""
+    if node.lost:
+        return
+    for copy in volumes_on(state, node.id):
+        if not copy.superseded_by or copy.state == DELETING:
+            continue
+        successors = (
+            each
+            for each in state.volumes.all()
+            if (each.namespace, each.name) == (copy.namespace, copy.copy_of)
+        )
+        hosts = [state.node(successor.node_id) for successor in successors]
+        if hosts and all(host is None or host.lost for host in hosts):
+            command = f"encamp volume delete -namespace {copy.namespace} {copy.name}"
+            yield (
+                f'the node with the volume "{copy.copy_of}" is down, so "{copy.name}" is its only copy within reach; '
+                f"start that node, or save the copy and run `{command}`"
+            )
+
+
 def _fixed_data(state: State, node: Node) -> Iterator[str]:
     """Host paths and the volumes of an agent's configuration cannot move."""
+    static = set(node.host_volumes)
+    managed = {volume.name for volume in volumes_on(state, node.id)}
+    is_collected = state.node(node.id) is None
     for row in state.table("bindings").values():
         job = state.job(row.namespace, row.job_id)
         here = [binding for binding in row.bindings if binding.node_id == node.id]
         if job is not None:
             here = [each for group in job.task_groups for each in bindings_in_force(job, group, here)]
         for binding in here:
-            if not binding.volume or binding.volume in node.host_volumes:
+            may_be_static = is_collected and binding.volume not in managed
+            if not binding.volume or binding.volume in static or may_be_static:
                 what = f'the volume "{binding.volume}"' if binding.volume else "host paths"
                 words = [row.job_id, binding.volume] if binding.volume else ["-host-paths", row.job_id]
                 yield (
@@ -181,14 +237,26 @@ def _fixed_data(state: State, node: Node) -> Iterator[str]:
                 )
 
 
-def _unmanaged_data(state: State, node: Node) -> Iterator[str]:
+def _groups_with_history(state: State, node: Node, tied: Sequence[Job]) -> Iterator[tuple[Job, TaskGroup]]:
+    """The groups that may have run on the node. The servers forget the allocations of a periodic job within hours."""
+    for alloc in state.allocs_by_node(node.id):
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is not None and (group := job.group(alloc.task_group)) is not None:
+            yield job, group
+    remembered = (state.job(*row.key) for row in state.table("job_logs").values() if node.id in row.nodes)
+    for job in (*tied, *filter(None, remembered)):
+        for group in job.task_groups:
+            yield job, group
+
+
+def _unmanaged_data(state: State, node: Node, tied: Sequence[Job]) -> Iterator[str]:
     managed = {volume.name for volume in volumes_on(state, node.id)}
     for name, volume in node.host_volumes.items():
         if not volume.read_only and name not in managed:
             yield f'the volume "{name}" of its agent\'s configuration'
-    for alloc in state.allocs_by_node(node.id):
-        job = state.job(alloc.namespace, alloc.job_id)
-        if job is None or job.type is JobType.SYSTEM or (group := job.group(alloc.task_group)) is None:
+    for job, group in _groups_with_history(state, node, tied):
+        # a system job that runs on other nodes too keeps its own data on each
+        if job.type is JobType.SYSTEM and job not in tied:
             continue
         for source in writable_mounts(group):
             if not source.startswith(_WITHOUT_DATA):

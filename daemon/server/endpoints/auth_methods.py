@@ -69,6 +69,7 @@ class AuthMethodEndpoints(ResourceEndpoints):
             replace(
                 method,
                 config=config,
+                creators=self._context.authors(call, before.creators if before is not None else ()),
                 token_name_format=method.token_name_format or NAME_FORMAT,
                 create_time_ns=before.create_time_ns if before is not None else now_ns,
                 modify_time_ns=now_ns,
@@ -101,6 +102,7 @@ class BindingRuleEndpoints(ResourceEndpoints):
         rule = replace(
             rule,
             id=before.id if before is not None else self._context.ids.new(),
+            creators=self._context.authors(call, before.creators if before is not None else ()),
             create_time_ns=before.create_time_ns if before is not None else now_ns,
             modify_time_ns=now_ns,
         )

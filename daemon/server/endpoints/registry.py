@@ -42,6 +42,7 @@ from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.rebalance import RebalanceEndpoints
+from daemon.server.endpoints.removal_preflight import RemovalPreflightEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.restarts import RestartEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
@@ -144,6 +145,7 @@ def endpoints(parts: Parts) -> list[object]:
         VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),
         LogArchiveEndpoints(context, parts.to_node),
+        RemovalPreflightEndpoints(context, leader, parts.to_node),
         VolumeEndpoints(context, leader),
         VolumeDataEndpoints(context, leader, Repositories(context, parts.tokens), parts.to_node),
         VolumeStepEndpoints(context, leader, Repositories(context, parts.tokens)),

@@ -44,7 +44,8 @@ class RemovalEndpoints:
                 "`encamp operator raft remove-peer`"
             )
         machine = removal.find_machine(state, servers, text)
-        return removal.plan(state, servers, machine, self._leader().volumes.planner().move)
+        planner = self._leader().volumes.planner()
+        return removal.plan(state, servers, machine, planner.fleet, planner.move)
 
     @handles(api.REMOVAL_PLAN)
     async def plan(self, request: api.IdQuery, call: Call) -> api.RemovalPlan:
@@ -62,7 +63,8 @@ class RemovalEndpoints:
             reasons.append(f"it still has {', '.join(left[:5])}; run the command again")
         if reasons:
             raise Conflict(f"{plan.name} was not removed: {reasons[0]}")
-        if (node := self._context.state.node(plan.node_id)) is not None:
+        if plan.node_id:
+            node = self._context.state.node(plan.node_id) or Node(id=plan.node_id, name=plan.name)
             await self._remove_node(node, plan.server_id)
         if plan.server_id:
             await remove_server(self._context, self._log, plan.server_id)
@@ -79,7 +81,7 @@ class RemovalEndpoints:
         command = NodePurge(
             time_ns=context.clock.now_ns(),
             node_id=node.id,
-            evaluations=evals.for_node(context, node),
+            evaluations=evals.for_node(context, node) if context.state.node(node.id) else (),
             removed=RemovedNode(id=node.id, name=node.name, server_id=server_id, time_ns=now_ns),
         )
         await context.propose(command)

@@ -37,19 +37,23 @@ def unmet_dependency(state: State, records: Sequence[DynamicVolume], now_ns: int
 
 def arriving_tasks(state: State, records: Sequence[DynamicVolume]) -> tuple[ArrivingTask, ...]:
     """The tasks that the destination checks before anything is stopped."""
-    found = {
-        (job.id, group.name, task.name): ArrivingTask(
+    groups = {(job.id, group.name): (job, group) for job, group in _leaving(state, records)}
+    return tuple(task for job, group in groups.values() for task in tasks_to_check(job, group))
+
+
+def tasks_to_check(job: Job, group: TaskGroup) -> tuple[ArrivingTask, ...]:
+    """Those with an image or an account, which another node may lack."""
+    return tuple(
+        ArrivingTask(
             job_id=job.id,
             driver=task.driver,
             config=task.config,
             user=_host_user(task),
             namespace=job.namespace if job.restricted else "",
         )
-        for job, group in _leaving(state, records)
         for task in group.tasks
         if "image" in task.config or _host_user(task)
-    }
-    return tuple(found.values())
+    )
 
 
 def _host_user(task: Task) -> str:

@@ -183,19 +183,21 @@ def apply_nodes_release(draft: Draft, command: NodesRelease) -> None:
 def apply_node_purge(draft: Draft, command: NodePurge) -> None:
     """Remove a node. The scheduler finds the allocations of a missing node lost."""
     stored = draft.tables.nodes.get(command.node_id)
-    if stored is None:
+    # `cluster remove` also locks out a node whose record was garbage collected
+    if stored is None and command.removed is None:
         draft.changes.result = NotFound(f"there is no node {command.node_id}", node_id=command.node_id)
         return
-    # the change of status takes its services away from their readers
-    draft.put_node(replace(stored, status=NodeStatus.DOWN))
-    draft.remove_node(stored)
-    draft.remove(draft.tables.lost_nodes, stored.id)
-    key = draft.tables.keys.of_node(stored.id)
+    if stored is not None:
+        # the change of status takes its services away from their readers
+        draft.put_node(replace(stored, status=NodeStatus.DOWN))
+        draft.remove_node(stored)
+    draft.remove(draft.tables.lost_nodes, command.node_id)
+    key = draft.tables.keys.of_node(command.node_id)
     if command.removed is not None:
         _remember_removal(draft, command.removed)
         if key is not None and not key.revoked:
             draft.put_key(replace(key, revoked_at_ns=draft.time_ns))
-    elif key is not None and stored.lost:
+    elif key is not None and stored is not None and stored.lost:
         # a node that still runs needs its key to register again; a lost one enrols again
         draft.remove_key(key)
     for evaluation in command.evaluations:

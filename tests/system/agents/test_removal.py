@@ -2,13 +2,23 @@
 
 import json
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, suppress
 
 import psutil
 import pytest
 
+from daemon.api.acl import TOKEN_PUT
+from daemon.model.acl import Token
+from daemon.model.errors import PermissionDenied
+from daemon.rpc.local_agents import answers
+from daemon.rpc.sync_client import Connection
+from tests.support.engine import api, docker_engine, private_engine
 from tests.support.harness import wait_for
+from tests.support.images import BUSYBOX
 from tests.support.jobs import service
 
+__all__ = ["docker_engine", "private_engine"]
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 JOB = """
 job "store" {
@@ -44,6 +54,17 @@ def nodes(server):
     return {node["Name"]: node for node in json.loads(server.as_root("node", "status", "-json"))}
 
 
+def nodes_after_collection(server):
+    server.as_root("system", "gc")
+    return nodes(server)
+
+
+def voters(server):
+    return sum(
+        peer["Voter"] for peer in json.loads(server.as_root("operator", "raft", "list-peers", "-json"))
+    )
+
+
 def store_on(server, machine):
     volume = f'type = "host"\nname = "data"\nplugin_id = "mkdir"\nnode_id = "{nodes(server)[machine.name]["ID"]}"\n'
     server.as_root("volume", "create", "-", stdin=volume + 'parameters { mode = "0777" }')
@@ -63,8 +84,7 @@ def test_the_leader_of_two_servers_removes_itself_and_its_data_moves(machines):
     first, second, *_ = machines
     form(first, second, role="server")
     store_on(first, first)
-    peers = ("operator", "raft", "list-peers", "-json")
-    wait_for("two voters", lambda: sum(peer["Voter"] for peer in json.loads(first.as_root(*peers))) == 2, 90)
+    wait_for("two voters", lambda: voters(first) == 2, 90)
     assert "cluster remove m1" in uninstall(first, code=1)
     assert "data" in first.as_root("cluster", "remove", "-dry-run", "m1")
     assert nodes(second)["m1"]["SchedulingEligibility"] == "eligible"
@@ -75,28 +95,68 @@ def test_the_leader_of_two_servers_removes_itself_and_its_data_moves(machines):
     uninstall(first)
     assert not processes(first)
     assert list(first.dir.glob("config/*.key"))
+    assert "was removed from its cluster" in first.set_up("init", code=1)
     assert list(nodes(second)) == ["m2"]
     second.as_root("var", "put", "has/quorum", "a=b")
     assert second.as_root("alloc", "exec", "-job", "store", "cat", "/data/starts", stdin="") == "m1\nm2\n"
     assert "only voter" in second.as_root("cluster", "remove", "-yes", "m2", code=1)
 
 
-def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_new_one(machines):
+@pytest.mark.parametrize("is_collected", [False, True])
+def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_new_one(machines, is_collected):
     server, node, *_ = machines
     form(server, node, role="node")
     store_on(server, node)
     uninstall(node, "-force")
     assert not processes(node)
     wait_for("its death", lambda: nodes(server)["m2"]["Status"] == "down", 200)
+    if is_collected:
+        wait_for("its collection", lambda: "m2" not in nodes_after_collection(server))
     assert "only copy" in server.as_root("cluster", "remove", "-yes", "m2", code=1)
     server.as_root("job", "stop", "store")
     server.as_root("volume", "delete", "-force", "data")
-    server.as_root("cluster", "remove", "-yes", "m2")
+    assert "Removed m2" in server.as_root("cluster", "remove", "-yes", "m2")
     assert list(nodes(server)) == ["m1"]
+    assert "was removed from the cluster" in node.set_up("join", server.token(), code=1)
 
+    (node.dir / "config/notes.txt").write_text("mine")
     uninstall(node, "-purge")
+    assert [file.name for file in node.dir.glob("[cd]*/*")] == ["notes.txt"]
     node.set_up("join", server.token())
     assert nodes(server)["m2"]["Status"] == "ready"
+
+
+def test_the_removal_of_a_dead_server_ends_its_alert(machines):
+    first, second, dead, *_ = machines
+    form(first, second, dead, role="server")
+    wait_for("three voters", lambda: voters(first) == 3, 90)
+
+    def alerts():
+        return first.as_root("alerts", code=None)
+
+    dead.agent().kill()
+    wait_for("its alert", lambda: "server m3 is down" in alerts(), 120)
+    wait_for("its node's absence", lambda: nodes(first)["m3"]["Status"] == "down", 200)
+    first.as_root("cluster", "remove", "-yes", "m3")
+    wait_for("the end of its alerts", lambda: "m3" not in alerts(), 30)
+
+
+def test_a_node_that_was_away_while_its_server_was_replaced_joins_again(machines):
+    old, new, node, *_ = machines
+    form(old, node, role="node")
+    id_ = nodes(old)["m3"]["ID"]
+
+    def replace_server():
+        wait_for("its absence", lambda: nodes(old)["m3"]["Status"] == "down", 200)
+        new.set_up("join", old.token("-role", "server"))
+        wait_for("two voters", lambda: voters(old) == 2, 90)
+        assert "These nodes are down: m3" in old.as_root("cluster", "remove", "-yes", "m1")
+        uninstall(old)
+
+    node.restart_agent(replace_server)
+    wait_for("its agent", lambda: any(map(answers, node.dir.glob("data/*.sock"))), 60)
+    node.set_up("join", new.token())
+    assert (nodes(new)["m3"]["ID"], nodes(new)["m3"]["Status"]) == (id_, "ready")
 
 
 def test_a_node_stays_until_nothing_needs_it(machines):
@@ -129,6 +189,39 @@ def test_a_service_without_another_place_stops_only_if_that_is_allowed(machines)
     assert list(nodes(server)) == ["m1"]
 
 
+@pytest.mark.parametrize("kind", ['type = "system"', 'type = "batch"\nperiodic { crons = ["0 4 1 1 *"] }'])
+def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, kind):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    pinned = 'constraint {\nattribute = "${node.unique.name}"\nvalue = "m2"\n}'
+    task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["1000"]\n}\n}'
+    server.as_root("job", "run", "-detach", "-", stdin=f'job "tied" {{\n{kind}\n{pinned}\n{task}\n}}')
+    assert "no place for all of default/tied" in server.as_root("cluster", "remove", "-yes", "m2", code=1)
+    server.as_root("cluster", "remove", "-yes", "-allow-outage", "m2")
+
+
+@pytest.mark.docker
+def test_an_only_instance_keeps_running_if_no_other_node_has_its_image(
+    machines, docker_engine, private_engine
+):
+    server, node, *_ = machines
+    for machine, endpoint in ((server, docker_engine), (node, private_engine.endpoint)):
+        machine.add_settings(f'plugin "docker" {{\nconfig {{ endpoint = "{endpoint}" }}\n}}')
+    with closing(api(private_engine.endpoint)) as engine:
+        engine.tag(BUSYBOX, "127.0.0.1:1/only-here")
+    form(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", "m1")
+    config = 'image = "127.0.0.1:1/only-here"\npull_policy = "missing"\ncommand = "sleep"\nargs = ["1000"]'
+    task = f'task "t" {{\ndriver = "docker"\nkill_timeout = "1s"\nconfig {{\n{config}\n}}\n}}'
+    server.as_root(
+        "job", "run", "-", stdin=f'job "built" {{\nupdate {{ min_healthy_time = "1s" }}\n{task}\n}}'
+    )
+    server.as_root("node", "eligibility", "-enable", "m1")
+    assert 'on m1, job "built" could not start' in server.as_root("cluster", "remove", "-yes", "m2", code=1)
+    allocs = json.loads(server.as_root("job", "allocs", "-json", "built"))
+    assert [alloc["DesiredStatus"] for alloc in allocs] == ["run"]
+
+
 def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     server, *_ = machines
     form(server, role="node")
@@ -154,12 +247,50 @@ def test_what_a_token_has_created_is_listed_and_can_be_revoked_later(machines):
     child = json.loads(as_user(alice, *create, "child"))
     grandchild = json.loads(as_user(child, *create, "grandchild"))
     join_token = as_user(grandchild, "cluster", "token").split()[-1]
+    config = json.dumps({"JWKSURL": "https://127.0.0.1:1/keys", "BoundAudiences": ["ci"]})
+    method = ("-name", "sso", "-type", "JWT", "-max-token-ttl", "1h", "-token-locality", "local")
+    as_user(child, "acl", "auth-method", "create", *method, "-config", config)
+    as_user(child, "acl", "binding-rule", "create", "-auth-method", "sso", "-bind-type", "management")
     server.as_root("acl", "token", "delete", "child")
 
     said = server.as_root("acl", "token", "delete", "alice", code=None)
     assert "'grandchild'" in said and "join token" in said and "bob" not in said
+    assert "auth method 'sso'" in said
+    assert "management binding rule" in said
     as_user(grandchild, "job", "status")
     server.as_root("acl", "token", "delete", "-cascade", alice["AccessorID"])
     as_user(grandchild, "job", "status", code=1)
     node.set_up("join", join_token, code=1)
     as_user(bob, "job", "status")
+
+
+def test_a_cascade_also_revokes_what_is_created_meanwhile(machines):
+    server, *_ = machines
+    form(server, role="node")
+    with Connection.open(f"ipc://{server.dir}/data/agent.sock") as connection:
+
+        def create(secret):
+            request = TOKEN_PUT.request(acl_token=Token(name="leaver", type="management"), token=secret)
+            return connection.call(TOKEN_PUT, request).token
+
+        def create_until_refused(secret):
+            with suppress(PermissionDenied):
+                for _ in range(3000):
+                    secret = create(secret).secret_id
+
+        first = create("")
+        with ThreadPoolExecutor() as pool:
+            creating = pool.submit(create_until_refused, create(first.secret_id).secret_id)
+            server.as_root("acl", "token", "delete", "-cascade", first.accessor_id)
+            creating.result()
+    assert "leaver" not in server.as_root("acl", "token", "list")
+
+
+def test_a_node_stays_while_the_destination_of_its_volume_is_down(machines):
+    server, source, destination, *_ = machines
+    form(server, source, destination, role="node")
+    store_on(server, source)
+    server.as_root("volume", "move", "data", "m3")
+    uninstall(destination, "-force")
+    wait_for("its death", lambda: nodes(server)["m3"]["Status"] == "down", 200)
+    assert "only copy within reach" in server.as_root("cluster", "remove", "-yes", "m2", code=1)

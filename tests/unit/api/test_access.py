@@ -109,6 +109,7 @@ CSIVolume.List                      csi-list-volume              operator reader
 CSIVolume.Put                       csi-write-volume             operator
 ClientLogArchive.List               -
 ClientLogArchive.Read               -
+ClientTasks.Preflight               -
 ClientVolume.CheckSeed              -
 ClientVolume.Export                 -
 ClientVolume.Import                 -
@@ -209,6 +210,7 @@ Node.Evaluate                       node:write                   operator
 LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader
 Machine.PlanRemoval                 cluster:manage               operator
+Machine.PreflightRemoval            cluster:manage               operator
 Machine.Remove                      cluster:manage               operator
 Node.LogOwners                      -                            node
 Node.FetchDisk                      -                            node

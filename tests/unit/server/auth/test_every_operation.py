@@ -27,7 +27,7 @@ LEAST = {
         ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig
         ACL.UpsertOneTimeToken ACL.ExchangeOneTimeToken HTTPS.Root""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
-        Machine.PlanRemoval Machine.Remove
+        Machine.PlanRemoval Machine.PreflightRemoval Machine.Remove
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
         Rebalance.Cancel Rebalance.Get Rebalance.Plan Rebalance.SetAuto Rebalance.Start
@@ -39,7 +39,7 @@ LEAST = {
         BackupTarget.Upsert BackupTarget.Delete HTTPS.Rotate JoinToken.Create JoinToken.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog Agent.Diagnose HTTPS.Sign HTTPS.Watch JoinToken.Check JoinToken.Redeem ClientStats.ReadUsage
-        ClientLogArchive.List ClientLogArchive.Read Node.LogOwners
+        ClientLogArchive.List ClientLogArchive.Read ClientTasks.Preflight Node.LogOwners
         Node.CSIVolume Node.ReportCSI ClientVolume.Export ClientVolume.Import ClientVolume.CheckSeed ClientVolume.Read
         Node.AddAnonymousVolume Node.BeginVolumeStep Node.FetchVolumeFiles Node.ReportVolumeStep
         Node.ReportUnlistedVolume

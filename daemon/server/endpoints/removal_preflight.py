@@ -1,0 +1,59 @@
+"""Machine.PreflightRemoval: asks other nodes whether they could start the services that run on only one node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from daemon.api import catalog as api
+from daemon.model.errors import EncampError
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.cluster.other_places import LastInstances, last_instances
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+from daemon.server.routing.to_node import NodeRouter
+from daemon.server.volumes.replacements import tasks_to_check
+
+#: a missing image is refused at once. A pull that takes longer is left to the start.
+_LIMIT_S = 20.0
+_AT_ONCE = 8
+
+
+class RemovalPreflightEndpoints:
+    """Only a refusal counts: a node that is slow, or too old to be asked, may well start the tasks."""
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader], to_node: NodeRouter) -> None:
+        self._context = context
+        self._leader = leader
+        self._to_node = to_node
+
+    @handles(api.REMOVAL_PREFLIGHT)
+    async def preflight(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:
+        """`id`: that of the node that leaves."""
+        fleet = self._leader().volumes.planner().fleet
+        gate = asyncio.Semaphore(_AT_ONCE)
+        deadline_s = asyncio.get_running_loop().time() + _LIMIT_S
+
+        async def check(instances: LastInstances) -> str:
+            try:
+                async with asyncio.timeout_at(deadline_s), gate:
+                    return await self._problem(instances, call)
+            except (TimeoutError, EncampError):
+                return ""
+
+        problems = await asyncio.gather(*map(check, last_instances(self._context.state, fleet, request.id)))
+        return api.PreflightResponse(problems=tuple(filter(None, problems)))
+
+    async def _problem(self, instances: LastInstances, call: Call) -> str:
+        """Why none of the candidates could start the group, or ""."""
+        tasks = tasks_to_check(instances.job, instances.group)
+        if not tasks:
+            return ""
+        problem = ""
+        for node in instances.candidates:
+            request = api.PreflightRequest(id=node.id, tasks=tasks)
+            answer = await self._to_node.ask(api.NODE_PREFLIGHT, request, node, call)
+            if not answer.problems:
+                return ""
+            problem = f"on {node.name}, {answer.problems[0]}"
+        return problem
