@@ -6,13 +6,14 @@ import re
 import shlex
 import sys
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 import click
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.job_list import JOB_LIST, JobStub
+from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET, JobResponse
 from daemon.cli import alloc_choice, archived_logs, complete
 from daemon.cli.archived_logs import Source
@@ -24,8 +25,16 @@ from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobStatus
-from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import (
+    DeadlineExceeded,
+    EncampError,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+    Unavailable,
+)
 from daemon.model.job_kinds import is_parent
+from daemon.model.launch import Run
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
@@ -147,8 +156,7 @@ class _Logs:
         self._start_index = max((alloc.create_index for alloc in self._allocs(self._job_id)), default=0)
         self._follows_launches = self._wants_history and is_parent(answer.job)
         if self._follows_launches:
-            launches = self._launches()
-            self._ended_launches = {launch.id for launch in launches if launch.status == JobStatus.DEAD}
+            self._ended_launches = {id_ for id_, has_ended in self._launches().items() if has_ended}
 
     def _explain_absence(self) -> None:
         """Raises: NotFound, unless the job's output is older than -since."""
@@ -209,9 +217,17 @@ class _Logs:
             return [each for page in pages for each in page.allocations]
         return []
 
-    def _launches(self) -> list[JobStub]:
-        pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
-        return [launch for page in pages for launch in page.jobs]
+    def _launches(self) -> dict[str, bool]:
+        """Whether each has ended, by its id. Without list-jobs, only the latest are known."""
+        with suppress(PermissionDenied):
+            pages = self._session.pages(JOB_LIST, parent=self._job_id, namespace=self._namespace)
+            return {launch.id: launch.status == JobStatus.DEAD for page in pages for launch in page.jobs}
+        return {run.job_id: bool(run.ended_ns) for run in self._runs() if run.job_id}
+
+    def _runs(self) -> Sequence[Run]:
+        """The latest launches, the newest first."""
+        answer = self._job()
+        return answer.launches.runs if answer is not None and answer.launches is not None else ()
 
     def _follow_all(self, started: list[Source]) -> None:
         """Print until the job has ended."""
@@ -249,8 +265,7 @@ class _Logs:
 
     def _of_launches(self, *, only_newest: bool) -> list[Source]:
         """For a periodic or parameterized job: the outputs of its latest launches."""
-        answer = self._job()
-        runs = answer.launches.runs if answer is not None and answer.launches is not None else ()
+        runs = self._runs()
         self._has_had_launches = any(run.ended_ns for run in runs)
         found: list[Source] = []
         for run in runs:
@@ -277,11 +292,11 @@ class _Logs:
         """The outputs that have appeared, and are not open yet."""
         allocs = self._allocs(self._job_id)
         if self._follows_launches:
-            for launch in self._launches():
-                if launch.id not in self._ended_launches:
-                    allocs += self._allocs(launch.id)
-                if launch.status == JobStatus.DEAD:
-                    self._ended_launches.add(launch.id)
+            for launch_id, has_ended in self._launches().items():
+                if launch_id not in self._ended_launches:
+                    allocs += self._allocs(launch_id)
+                if has_ended:
+                    self._ended_launches.add(launch_id)
         self._alive = _node_names([alloc for alloc in allocs if not alloc.client_terminal])
         if self._everything:
             return self._outputs(allocs)
