@@ -16,7 +16,7 @@ from daemon.aio.scope import Scope
 from daemon.config.settings import ClientSettings
 from daemon.model.errors import EncampError
 from daemon.node.disk.allocdisk import AllocDisk
-from daemon.node.gc import Ended, collectable, reason
+from daemon.node.gc import Ended, collectable, must_give_up_logs, reason
 from daemon.node.logs.retention import LogRetention
 from daemon.node.report import Reporter
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -140,8 +140,11 @@ class Collector:
     async def _shortage_without_logs(self) -> str:
         """Delete archived logs while the disk is too full. Returns why it still is, or ""."""
         while True:
-            why = reason(await asyncio.to_thread(self._disk.use), self._limits)
-            if not why or not await self._logs.free_space():
+            use = await asyncio.to_thread(self._disk.use)
+            why = reason(use, self._limits)
+            if not must_give_up_logs(use, self._limits, self._logs.archive.used_bytes):
+                return why
+            if not await self._logs.free_space():
                 return why
             log.info("removed archived logs: %s", why)
 

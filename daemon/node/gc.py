@@ -17,6 +17,8 @@ from daemon.config.settings import ClientSettings
 
 #: failed allocations that are kept for each group while the disk has space, so that people can see why they failed.
 KEEP_FAILED = 2
+#: above the threshold, the archive of logs takes at most a tenth of what is still free.
+_FREE_PER_ARCHIVED_BYTE = 10
 
 
 class Ended(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,6 +36,7 @@ class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
 
     disk_percent: float = 0.0
     inode_percent: float = 0.0
+    free_bytes: int = 0
 
 
 def reason(use: DiskUse, limits: ClientSettings) -> str:
@@ -45,6 +48,15 @@ def reason(use: DiskUse, limits: ClientSettings) -> str:
     if use.inode_percent > limits.gc_inode_usage_threshold:
         return f"{use.inode_percent:.0f}% of the inodes are used, the limit is {limits.gc_inode_usage_threshold:g}%"
     return ""
+
+
+def must_give_up_logs(use: DiskUse, limits: ClientSettings, archive_bytes: int) -> bool:
+    """A small archive stays on a disk that other data keeps above the threshold, since its deletion would not help."""
+    if use.inode_percent > limits.gc_inode_usage_threshold:
+        return True
+    if use.disk_percent <= limits.gc_disk_usage_threshold:
+        return False
+    return archive_bytes * _FREE_PER_ARCHIVED_BYTE > use.free_bytes
 
 
 def collectable(ended: Iterable[Ended], limits: ClientSettings) -> tuple[list[Ended], list[Ended]]:

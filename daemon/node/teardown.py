@@ -18,6 +18,8 @@ import psutil
 
 from daemon.model.errors import EncampError
 from daemon.node.config import NodeConfig
+from daemon.node.disk import memory
+from daemon.node.disk.layout import AllocLayout
 from daemon.node.identity import load_identity
 from daemon.node.network.kinds import AllNetworks
 from daemon.rpc.local_agents import answers
@@ -46,6 +48,7 @@ def tear_down(config: NodeConfig) -> Iterator[str]:
         ("helper processes", _end_helpers),
         ("networks", _remove_networks),
         ("mounts", _unmount),
+        ("secrets in memory", _forget_secrets),
     ):
         try:
             step(config)
@@ -140,3 +143,8 @@ def _unmount(config: NodeConfig) -> None:
     """The directories of data and of allocations may themselves be the operator's disks."""
     for root in (*config.alloc_path.glob("*/"), *config.data_dir.glob("drivers/*/"), config.data_dir / "csi"):
         mounts.unmount_below(root)
+
+
+def _forget_secrets(config: NodeConfig) -> None:
+    for folder in config.alloc_path.glob("[!.]*/"):
+        memory.forget(AllocLayout(config.alloc_path, folder.name))

@@ -159,6 +159,7 @@ def delete(session: Session, accessor: str, cascade: bool) -> None:
     from daemon.cli.token_descendants import descendants, revoke_all
 
     accessor, own = _accessor_of(session, accessor), _own_accessor(session)
+    was_management = _is_management(session, accessor)
     # first, so that it creates nothing more; but the command needs its own token to the end
     if accessor != own:
         try:
@@ -179,6 +180,15 @@ def delete(session: Session, accessor: str, cascade: bool) -> None:
         session.console.warn(
             "\n".join(["that token has created or changed these, which keep working:", *left])
         )
+    if was_management:
+        session.console.note(
+            "A management token can also change policies and other tokens; `encamp operator audit` shows what it did."
+        )
+
+
+def _is_management(session: Session, accessor: str) -> bool:
+    tokens = (token for page in session.pages(api.TOKEN_LIST, prefix=accessor) for token in page.tokens)
+    return any(token.type == MANAGEMENT for token in tokens)
 
 
 def _delete(session: Session, accessor: str) -> None:

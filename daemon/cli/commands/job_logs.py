@@ -167,6 +167,8 @@ class _Logs:
             raise NotFound(
                 f'no launch of "{self._job_id}" has logs any more; `encamp job failures {quoted}` has their last errors'
             )
+        if self._job() is None:
+            raise NotFound(f'job "{self._job_id}" was garbage collected, and has no logs any more')
         raise NotFound(f'job "{self._job_id}" has no output yet; `encamp job why {quoted}` says why')
 
     def _first_targets(self) -> list[Source]:

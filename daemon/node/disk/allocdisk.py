@@ -99,4 +99,5 @@ class AllocDisk:
         return DiskUse(
             disk_percent=100 * (1 - found.f_bavail / blocks) if blocks else 0.0,
             inode_percent=100 * (1 - found.f_favail / inodes) if inodes else 0.0,
+            free_bytes=found.f_bavail * found.f_frsize,
         )

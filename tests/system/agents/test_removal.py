@@ -4,6 +4,7 @@ import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from pathlib import Path
 
 import psutil
 import pytest
@@ -29,6 +30,11 @@ job "store" {
     }
     task "t" {
       driver = "exec"
+      template {
+        data        = "KEY={{ \\"secret\\" }}"
+        destination = "secrets/env"
+        env         = true
+      }
       volume_mount {
         volume      = "data"
         destination = "/data"
@@ -230,6 +236,7 @@ def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, env={"NOMAD_ALLOC_ID": alloc.name}) as survivor:
         assert f"process {survivor.pid}" in uninstall(server, "-purge", code=1)
     uninstall(server)
+    assert not list(Path("/run").glob(f"encamp-0/*{alloc.name}*"))
     form(server, role="node")
     read = ("alloc", "exec", "-job", "store", "cat", "/data/starts")
     wait_for("its second start", lambda: server.as_root(*read, stdin="", code=None) == "m1\nm1\n", 90)

@@ -1,4 +1,4 @@
-"""Archived logs expire only when the clocks of their node and of a server agree."""
+"""When archived logs expire, and when they make room."""
 
 import time
 from types import SimpleNamespace
@@ -6,7 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from daemon.api.log_archive import LogOwnersResponse
+from daemon.config.settings import ClientSettings
 from daemon.model.log_archive import ArchivedLogs, JobLogs
+from daemon.node.gc import DiskUse, must_give_up_logs
 from daemon.node.logs.archive import LogArchive
 from daemon.node.logs.retention import LogRetention
 
@@ -31,3 +33,17 @@ async def test_one_wrong_clock_deletes_nothing(tmp_path, node_days, server_days,
         SimpleNamespace(node_id="n", secret_id="s"), SimpleNamespace(call=call)
     )
     assert (tmp_path / ".logs/a").exists() == is_kept
+
+
+@pytest.mark.parametrize(
+    ("use", "archive_mb", "is_given_up"),
+    [
+        (DiskUse(disk_percent=79, free_bytes=1 << 30), 900, False),
+        (DiskUse(disk_percent=83, free_bytes=1 << 30), 900, True),
+        (DiskUse(disk_percent=83, free_bytes=1 << 30), 12, False),
+        (DiskUse(disk_percent=99, free_bytes=50 << 20), 12, True),
+        (DiskUse(inode_percent=90, free_bytes=1 << 30), 12, True),
+    ],
+)
+def test_logs_are_given_up_only_if_that_makes_a_difference(use, archive_mb, is_given_up):
+    assert must_give_up_logs(use, ClientSettings(), archive_mb << 20) == is_given_up
