@@ -46,7 +46,7 @@ from daemon.node.dns.standby import Standby
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
 from daemon.node.env.taskenv import host_environment
 from daemon.node.fingerprint import Fingerprints, make_node
-from daemon.node.heartbeat import DuplicateAgent, Heartbeat
+from daemon.node.heartbeat import DuplicateAgent, Heartbeat, NodeRemoved
 from daemon.node.identity import Identity
 from daemon.node.logs.endpoints import ArchiveEndpoints
 from daemon.node.logs.retention import LogRetention
@@ -434,6 +434,12 @@ class NodeAgent:
             await self._probes.await_address(self.config)
         try:
             await self._heartbeat.run()
+        except NodeRemoved as error:
+            log.critical("%s. Its tasks are stopped, because they have been replaced", error)
+            self._reporter.mute()
+            await self._allocations.end_tasks()
+            # the agent stays, so that `encamp uninstall` can ask it
+            await asyncio.Event().wait()
         except DuplicateAgent as error:
             why = (
                 f"{error}: {self.config.data_dir} is a copy of its data_dir. Move it away and start this agent again; "

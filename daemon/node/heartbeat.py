@@ -44,6 +44,10 @@ class DuplicateAgent(Exception):
     """Another agent uses this node's identity, and the servers accept that agent."""
 
 
+class NodeRemoved(Exception):
+    """An operator has removed this node from the cluster for good."""
+
+
 class Heartbeat:
     """Registration and heartbeat. One loop, `run`, owned by the node agent."""
 
@@ -97,13 +101,15 @@ class Heartbeat:
         return await self._accepted.wait_past(self._accepted.value, 2 * NODE_BEAT_CALL_S)
 
     async def run(self) -> None:
-        """Register and send heartbeats for ever."""
+        """Register and send heartbeats for ever. Raises: DuplicateAgent, NodeRemoved."""
         tries = 0
         while True:
             await self._is_present.wait()
             try:
                 answer = await self._beat()
             except EncampError as error:
+                if error.details.get("is_removed"):
+                    raise NodeRemoved(error.message) from error
                 self._check_duplicate(error)
                 if isinstance(error, NotFound):
                     self._registered = None

@@ -143,7 +143,10 @@ def _elsewhere(job: Job, node_id: str) -> Job:
         replace(group, update=UpdateStrategy(max_parallel=0), depends_on=()) for group in job.task_groups
     )
     away = Constraint(l_target="${node.unique.id}", operand="!=", r_target=node_id)
-    return replace(job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None)
+    # a colocated job leaves only a node that drains, and this one does not yet
+    return replace(
+        job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None, colocate=False
+    )
 
 
 def _require_startable(session: Session, plan: RemovalPlan) -> None:
@@ -233,7 +236,7 @@ def _hand_over(session: Session, plan: RemovalPlan) -> None:
 def _afterwards(plan: RemovalPlan) -> Iterator[str]:
     yield f"Removed {plan.name}."
     if plan.is_down:
-        yield "If it ever starts again, it runs its old tasks until you run `encamp uninstall` on it."
+        yield "If it ever starts again, it may run its old tasks until you run `encamp uninstall` on it."
     else:
         yield "Run `encamp uninstall` on it; with -purge, that also deletes its keys and old data."
     if plan.server_id:

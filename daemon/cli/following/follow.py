@@ -88,11 +88,14 @@ class Follower:
 
         Raises: a temporary failure that lasts longer than PATIENCE_S; any other error, at once.
         """
-        until = time.monotonic() + PATIENCE_S
+        until = None
         while True:
             try:
                 return self._session.call(method, namespace=self._namespace, **fields)
             except (NotLeader, Unavailable, DeadlineExceeded) as error:
+                # from the first failure on, because one call may wait longer than that for a lost response
+                if until is None:
+                    until = time.monotonic() + PATIENCE_S
                 if time.monotonic() > until:
                     raise
                 self.say([Line(f"The agent is unavailable ({error.message}); retrying")])

@@ -81,6 +81,8 @@ class HeartbeatEndpoints:
     def _check_pool(self, node: Node, before: Node | None) -> None:
         """Raises PermissionDenied, unless the node's key allows the pool that it asks for."""
         state = self._context.state
+        if why := state.scopes.removal_refusal(node.id):
+            raise PermissionDenied(why, is_removed=True)
         if why := state.scopes.node_refusal(node.id, node.node_pool):
             raise PermissionDenied(why)
         if before is None or not state.scopes.node_refusal(node.id, before.node_pool):

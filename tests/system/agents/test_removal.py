@@ -81,6 +81,10 @@ def uninstall(machine, *options, **more):
     return machine.run("uninstall", "-yes", "-dir", str(machine.dir), *options, **more)
 
 
+def secrets_in_memory(alloc_id):
+    return [file for place in ("/run", "/dev/shm") for file in Path(place).glob(f"encamp-0/*{alloc_id}*")]
+
+
 def processes(machine):
     commands = (" ".join(each.info["cmdline"] or ()) for each in psutil.process_iter(["cmdline"]))
     return [command for command in commands if str(machine.dir) in command]
@@ -132,7 +136,7 @@ def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_ne
     assert nodes(server)["m2"]["Status"] == "ready"
 
 
-def test_the_removal_of_a_dead_server_ends_its_alert(machines):
+def test_the_removal_of_a_dead_server_ends_its_alert_and_at_its_return_its_tasks(machines):
     first, second, dead, *_ = machines
     form(first, second, dead, role="server")
     wait_for("three voters", lambda: voters(first) == 3, 90)
@@ -140,11 +144,22 @@ def test_the_removal_of_a_dead_server_ends_its_alert(machines):
     def alerts():
         return first.as_root("alerts", code=None)
 
-    dead.agent().kill()
+    script = json.dumps(["-c", "echo $$ >$0/${node.unique.name}.pid; exec sleep 1000", str(dead.home)])
+    job = service("everywhere", command="/bin/sh", args=script, type_="system")
+    first.as_root("job", "run", "-", stdin=job)
+    wait_for("its task", lambda: (dead.home / "m3.pid").exists() and (dead.home / "m3.pid").read_text())
+    task = psutil.Process(int((dead.home / "m3.pid").read_text()))
+
+    agent = dead.agent()
+    agent.suspend()
     wait_for("its alert", lambda: "server m3 is down" in alerts(), 120)
     wait_for("its node's absence", lambda: nodes(first)["m3"]["Status"] == "down", 200)
     first.as_root("cluster", "remove", "-yes", "m3")
     wait_for("the end of its alerts", lambda: "m3" not in alerts(), 30)
+    assert task.is_running()
+    agent.resume()
+    wait_for("the end of its task", lambda: not task.is_running(), 90)
+    uninstall(dead)
 
 
 def test_a_node_that_was_away_while_its_server_was_replaced_joins_again(machines):
@@ -206,6 +221,18 @@ def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, ki
     server.as_root("cluster", "remove", "-yes", "-allow-outage", "m2")
 
 
+def test_a_colocated_job_moves_as_a_whole(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", "m1")
+    task = 'task "t" {\ndriver = "raw_exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["1000"]\n}\n}'
+    quick = 'update { min_healthy_time = "1s" }\nmigrate { min_healthy_time = "1s" }'
+    job = f'job "pair" {{\ncolocate = true\n{quick}\ngroup "a" {{\n{task}\n}}\ngroup "b" {{\n{task}\n}}\n}}'
+    server.as_root("job", "run", "-", stdin=job)
+    server.as_root("node", "eligibility", "-enable", "m1")
+    assert "Removed m2" in server.as_root("cluster", "remove", "-yes", "m2")
+
+
 @pytest.mark.docker
 def test_an_only_instance_keeps_running_if_no_other_node_has_its_image(
     machines, docker_engine, private_engine
@@ -233,10 +260,11 @@ def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     form(server, role="node")
     store_on(server, server)
     alloc = next(server.dir.glob("data/alloc/*-*"))
+    assert secrets_in_memory(alloc.name)
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE, env={"NOMAD_ALLOC_ID": alloc.name}) as survivor:
         assert f"process {survivor.pid}" in uninstall(server, "-purge", code=1)
     uninstall(server)
-    assert not list(Path("/run").glob(f"encamp-0/*{alloc.name}*"))
+    assert not secrets_in_memory(alloc.name)
     form(server, role="node")
     read = ("alloc", "exec", "-job", "store", "cat", "/data/starts")
     wait_for("its second start", lambda: server.as_root(*read, stdin="", code=None) == "m1\nm1\n", 90)
