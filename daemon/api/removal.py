@@ -1,6 +1,6 @@
 """Messages about the removal of a machine from the cluster. Pure."""
 
-from daemon.api.access import InCluster, Servers, Target
+from daemon.api.access import InCluster, OwnKey, Servers, Target
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.volume_data import ArrivingTask
@@ -40,6 +40,19 @@ class RemoveRequest(Write, frozen=True, kw_only=True):
     id: str
 
 
+class WasRemovedRequest(Query, frozen=True, kw_only=True):
+    """From a node whose own key is refused, with a new `key`."""
+
+    key: str
+    node_id: str
+
+
+class WasRemovedResponse(Answer, frozen=True, kw_only=True):
+    """False: only its key was revoked, and the cluster may still need its data."""
+
+    was_removed: bool = False
+
+
 class PreflightRequest(Query, frozen=True, kw_only=True):
     """From a server to the node `id`: could it start these tasks?"""
 
@@ -54,6 +67,8 @@ class PreflightResponse(Answer, frozen=True, kw_only=True):
 
 
 # fmt: off
+NODE_WAS_REMOVED = Operation(
+    "Machine.WasRemoved", WasRemovedRequest, WasRemovedResponse, Kind.LEADER_READ, needs=OwnKey(), http=None)
 REMOVAL_PREFLIGHT = Operation(
     "Machine.PreflightRemoval", IdQuery, PreflightResponse, Kind.LEADER_READ,
     needs=InCluster("cluster:manage"), http=None)

@@ -59,6 +59,8 @@ class Output:
             request |= {"origin": "end", "offset": max(64 * 1024, request["lines"] * 1024)}
         #: the number of the file and the offset up to which the log was read.
         self._place: tuple[int, int] | None = None
+        #: a stream has been opened again, and has not said yet where it begins.
+        self._is_resuming = False
         self._began_ns = time.time_ns()
         #: None while it is paused.
         self.stream: NodeStream | None = None
@@ -74,6 +76,7 @@ class Output:
         if self._place is not None:
             # the times are approximate, so it begins earlier and skips what it knows
             since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS
+            self._is_resuming = bool(self._time_ns)
             request = request | {"lines": None, "origin": "start", "offset": 0, "since_ns": since_ns}
         elif self._is_framed is False:
             request |= {"lines": None, "origin": "end", "offset": 0}
@@ -138,6 +141,7 @@ class Output:
             )
             return
         self.log.is_idle = not frame.data
+        self._warn_of_skipped_files(frame)
         known = self._known_bytes(frame)
         for (start, time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
             begin, self._time_ns = max(start, known), time_ns or self._time_ns
@@ -147,11 +151,24 @@ class Output:
                     self._lines.prefix = f"{stamp} ".encode() + self._label
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
 
+    def _warn_of_skipped_files(self, frame: FileFrame) -> None:
+        """A task may rotate its files faster than they are read."""
+        if not frame.file or self._place is None:
+            return
+        # a resumed stream begins in the last file that was read, unless that is gone
+        expected = self._place[0] if self._is_resuming else self._place[0] + 1
+        self._is_resuming = False
+        if _file_number(frame) > expected:
+            self._session.console.warn(
+                f"gap: {self.request['id'][:8]}/{self.request['task']} has lost {self.request['type']} after "
+                f"{timestamp(self._time_ns)}, because its files were rotated out before they were read"
+            )
+
     def _known_bytes(self, frame: FileFrame) -> int:
         """How much of a frame was read before a pause. Notes the new place."""
         if not frame.file:
             return 0
-        before, place = self._place, (int(frame.file.rpartition(".")[2]), frame.offset)
+        before, place = self._place, (_file_number(frame), frame.offset)
         self._place = max(place, before or place)
         if before is None or before[0] < place[0]:
             return 0
@@ -165,6 +182,10 @@ class Output:
             self.log.add(last_ns, self._lines.end(), time.monotonic())
             self.log.has_ended = True
             self.pause()
+
+
+def _file_number(frame: FileFrame) -> int:
+    return int(frame.file.rpartition(".")[2])
 
 
 def timestamp(time_ns: int) -> str:

@@ -18,8 +18,10 @@ from importlib.metadata import PathDistribution, entry_points, version
 from pathlib import Path
 
 import msgspec
+import psutil
 
 import encamp
+from daemon.cli.process_paths import paths_of
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from plugins import mounts, packages
 from plugins.cache import make_readable
@@ -44,7 +46,7 @@ def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packa
     """Returns the package's name too. Raises: Conflict, InvalidInput."""
     with _workplace() as work:
         staged = work / "new"
-        _run_pip(requirement, wheel_folders, staged)
+        _run_pip(_clean_source(requirement, work), wheel_folders, staged)
         _wrap_scripts(staged)
         name, manifest = _requested(staged)
         folder = packages.root_of() / name
@@ -61,7 +63,7 @@ def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packa
     return name, manifest
 
 
-def remove(name: str) -> packages.Manifest:
+def remove(name: str, *, force: bool) -> packages.Manifest:
     """`name`: of the package, or of one of its plugins. Raises: NotFound, Conflict."""
     known = packages.installed()
     folder = packages.folder_of(name) or packages.root_of() / _normalized(name)
@@ -71,20 +73,37 @@ def remove(name: str) -> packages.Manifest:
         if commands := pip_removals([name]):
             raise Conflict(f"the plugin {name!r} was installed with pip; remove it with `{commands[0]}`")
         raise NotFound(f"no plugin {name!r} is installed; `encamp plugin list` shows all")
+    # going back to an earlier version must not bring the plugin back
+    copies = {folder.resolve(), *_copies_in_all_versions(folder.name)}
+    if not force and (jobs := _jobs_that_use(copies)):
+        raise Conflict(
+            f"the tasks of {', '.join(jobs)} use the libraries or programs of {folder.name}, and could fail without "
+            "them; stop those jobs or drain this node first, or add -force"
+        )
     with _workplace() as work:
-        folder.rename(work / "old")
-        # going back to an earlier version must not bring the plugin back
-        for number, copy in enumerate(_copies_in_other_versions(folder.name)):
-            copy.rename(work / f"copy-{number}")
+        for number, copy in enumerate(copies):
+            copy.rename(work / str(number))
     return known[folder]
 
 
-def _copies_in_other_versions(package: str) -> list[Path]:
+def _copies_in_all_versions(package: str) -> list[Path]:
     versions = Path(sys.prefix).resolve().parent
     if versions.name != "versions" or not versions.with_name("current").is_symlink():
         return []
     copies = (packages.root_of(home) / package for home in versions.glob("[!.]*"))
     return [copy for copy in copies if copy.exists()]
+
+
+def _jobs_that_use(folders: set[Path]) -> list[str]:
+    jobs = set()
+    for process in psutil.process_iter(["environ"]):
+        job_id = (process.info["environ"] or {}).get("NOMAD_JOB_ID")
+        if not job_id:
+            continue
+        paths = (Path(os.path.realpath(path)) for path in paths_of(process) if path.startswith("/"))
+        if any(path.is_relative_to(folder) for path in paths for folder in folders):
+            jobs.add(job_id)
+    return sorted(jobs)
 
 
 def pip_removals(names: Collection[str]) -> list[str]:
@@ -120,6 +139,24 @@ def _workplace() -> Iterator[Path]:
         raise Conflict(f"cannot write to {root}; use sudo") from None
     except OSError as error:
         raise Conflict(f"cannot change {root}: {error}") from None
+
+
+def _clean_source(requirement: str, work: Path) -> str:
+    """A folder is built in a copy: setuptools would reuse the stale files of an earlier build, and leave new ones."""
+    source = Path(requirement)
+    # pip would fetch a stranger's package that has the name of the folder
+    if not any((source / file).exists() for file in ("pyproject.toml", "setup.py")):
+        return requirement
+
+    def leftovers(folder: str, names: list[str]) -> list[str]:
+        found = [
+            name for name in names if name.endswith(".egg-info") or Path(folder, name, "pyvenv.cfg").exists()
+        ]
+        return [*found, "build"] if Path(folder) == source else found
+
+    copy = work / "source" / source.resolve().name
+    shutil.copytree(source, copy, ignore=leftovers, ignore_dangling_symlinks=True)
+    return str(copy)
 
 
 def _run_pip(requirement: str, wheel_folders: Sequence[Path], target: Path) -> None:

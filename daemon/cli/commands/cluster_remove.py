@@ -10,6 +10,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.api.job_list import JobStub
 from daemon.api.removal import RemovalPlan
 from daemon.cli import complete, resolve
 from daemon.cli.confirm import confirm_plan
@@ -104,7 +105,9 @@ def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
     if plan.jobs:
         yield f"move its services to other nodes, and wait for its batch jobs ({many(len(plan.jobs), 'job')})"
     if plan.volumes:
-        yield f"move these volumes, whose jobs pause for that: {', '.join(plan.volumes)}"
+        yield f"move these volumes: {', '.join(plan.volumes)}"
+    if plan.jobs_with_data:
+        yield f"pause these jobs for that: {', '.join(job_id for _, job_id in plan.jobs_with_data)}"
     if unplaceable:
         yield f"stop its instances of {unplaceable}, which have no other place"
     if plan.replaced_copies:
@@ -221,7 +224,13 @@ def _await_health(session: Session, jobs: list[tuple[str, str]]) -> list[tuple[s
 def _is_well(session: Session, namespace: str, job_id: str) -> bool:
     pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
     stubs = (stub for page in pages for stub in page.jobs if stub.id == job_id)
-    return all(stub.health in _WELL for stub in stubs)
+    return all(stub.health in _WELL or _awaits_promotion(stub) for stub in stubs)
+
+
+def _awaits_promotion(stub: JobStub) -> bool:
+    """A deployment in which everything runs may wait for an operator, however long."""
+    is_all_running = not any(group.queued or group.starting for group in stub.job_summary.values())
+    return stub.health == JobHealth.DEPLOYING and is_all_running
 
 
 def _hand_over(session: Session, plan: RemovalPlan) -> None:

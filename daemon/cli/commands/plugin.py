@@ -87,9 +87,7 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
     """
     from daemon.cli import plugin_packages
 
-    # pip would fetch a stranger's package that has the name of the folder
-    is_local = any(Path(package, file).exists() for file in ("pyproject.toml", "setup.py"))
-    name, manifest = plugin_packages.install(str(Path(package).absolute()) if is_local else package, wheels)
+    name, manifest = plugin_packages.install(package, wheels)
     text = f"Installed {name} {manifest.version}, with: {', '.join(manifest.points)}. {_RESTART}"
     console = Console(settings_of(ctx).color)
     console.line(clean(text))
@@ -99,12 +97,13 @@ def install(ctx: click.Context, package: str, wheels: tuple[Path, ...]) -> None:
 
 @command("remove", example="encamp plugin remove my-driver")
 @click.argument("name")
+@option("-force", is_flag=True, help="Go on although running tasks use its libraries or programs.")
 @click.pass_context
-def remove(ctx: click.Context, name: str) -> None:
+def remove(ctx: click.Context, name: str, force: bool) -> None:
     """Remove a plugin's package from this machine, with its libraries. Its tasks keep running, but cannot restart."""
     from daemon.cli import plugin_packages
 
-    manifest = plugin_packages.remove(name)
+    manifest = plugin_packages.remove(name, force=force)
     if command_lines := plugin_packages.pip_removals(manifest.points):
         raise Conflict(f"a copy that was installed with pip is left; remove it with `{command_lines[0]}`")
     Console(settings_of(ctx).color).line(clean(f"Removed {', '.join(manifest.points)}. {_RESTART}"))

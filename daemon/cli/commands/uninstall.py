@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import sys
 import time
@@ -16,6 +17,7 @@ from daemon.agent.roles import node_config
 from daemon.agent.socket_claim import WellKnownName
 from daemon.api import catalog as api
 from daemon.cli import connect
+from daemon.cli.cluster.joiner import Joiner
 from daemon.cli.cluster.machine import Machine
 from daemon.cli.commands import install_service
 from daemon.cli.confirm import confirm_plan
@@ -24,9 +26,12 @@ from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
-from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.join_token import JoinTicket
 from daemon.model.server import REMOVED
+from daemon.node.identity import load_identity
 from daemon.node.network.programs import NAMESPACES
+from daemon.rpc.keys import read_keys
 from daemon.rpc.local_agents import answers, live_sockets
 from plugins import memory_files, mounts
 from plugins.cgroups.detect import SLICE
@@ -141,7 +146,7 @@ def _require_unneeded(machine: Machine, config: AgentConfig, console: Console) -
                 return True
             has_others = _has_others(session, config)
     except EncampError as error:
-        if REMOVED in error.message or (not config.server.enabled and _is_locked_out(error)):
+        if REMOVED in error.message or (not config.server.enabled and _was_node_removed(config, error)):
             return config.server.enabled
         raise Conflict(
             f"cannot tell whether a cluster still needs this machine: {error}\n"
@@ -171,8 +176,18 @@ def _has_others(session: Session, config: AgentConfig) -> bool:
     return len(servers) > 1 or any(node.id != own_id and node.status != "down" for node in nodes)
 
 
-def _is_locked_out(error: EncampError) -> bool:
-    return isinstance(error, NotFound) or "was revoked" in error.message
+def _was_node_removed(config: AgentConfig, refusal: EncampError) -> bool:
+    """Asks with a new key. The servers refuse the node's own also if an operator has only revoked it."""
+    state = node_config(config, Path(config.data_dir)).state_path
+    if not state.exists():
+        return False
+    # the agent may have learned of servers that its configuration lacks
+    servers = (*re.findall(r"(tcp://\S+) refuses our key", refusal.message), *config.client.servers)
+    with suppress(EncampError, OSError):
+        joiner = Joiner(JoinTicket("node", servers, tuple(read_keys(Path(config.key_file)).server), b""))
+        node_id = load_identity(state).node_id
+        return joiner.call(api.NODE_WAS_REMOVED, key=joiner.public, node_id=node_id).was_removed
+    return False
 
 
 def _stop(machine: Machine, config: AgentConfig, console: Console, *, is_service: bool) -> None:

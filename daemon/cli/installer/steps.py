@@ -13,6 +13,7 @@ from daemon.cli.installer.rules import Outcome, Release, downgrade_risk, rollbac
 from daemon.cli.installer.service import Service
 from daemon.cli.installer.versions import Installed, Versions, link, run
 from daemon.model.errors import Conflict, DeadlineExceeded, Unavailable
+from plugins import packages as plugin_packages
 
 _CONFIGURATION = "/etc/encamp"
 
@@ -57,6 +58,11 @@ class Installer:
         """Carry packages over, and find the failures that can be known while the old agent still runs."""
         for message in packages.carry_over(old.home, new.home, old.release.bundled + new.release.bundled):
             echo(message)
+        earlier = self.versions.previous()
+        # 0.4 has not taken them along, if the operator has gone back to it
+        if earlier and earlier.home != new.home and not plugin_packages.root_of(old.home).exists():
+            for message in packages.carry_plugin_folders(earlier.home, new.home):
+                echo(message)
         if self.force:
             return
         unchanged = f"encamp {old.release.version} stays in use"

@@ -14,6 +14,7 @@ import psutil
 
 from daemon.cli.installer import packages
 from daemon.cli.installer.rules import Release, directory_name
+from daemon.cli.process_paths import paths_of
 from daemon.model.errors import Conflict, Unavailable
 from plugins import syscalls
 
@@ -85,9 +86,12 @@ class Versions:
         """The selected version, or else the virtual environment in the prefix."""
         return self._linked("current") or self._at(self.prefix)
 
+    def previous(self) -> Installed | None:
+        return self._linked("previous")
+
     def fallback(self) -> Installed | None:
         """The version that an unfinished upgrade has started from."""
-        return self._linked("previous") if self._unconfirmed.exists() else None
+        return self.previous() if self._unconfirmed.exists() else None
 
     def _linked(self, name: str) -> Installed | None:
         path = self.prefix / name
@@ -161,10 +165,8 @@ class Versions:
     def prune(self, unit_program: str) -> list[str]:
         """Remove the versions that no link, process or unit uses, and return their names."""
         paths = {unit_program, str(self.prefix / "current"), str(self.prefix / "previous")}
-        for process in psutil.process_iter(["exe", "cmdline"]):
-            # only root may read the `exe` of other users
-            words = (process.info["exe"] or "", *(process.info["cmdline"] or ()))
-            paths.update(each for each in words if "/versions/" in each)
+        for process in psutil.process_iter():
+            paths.update(path for path in paths_of(process) if "/versions/" in path)
         used = {f"{os.path.realpath(each)}/" for each in paths if each}
         unused = [
             name

@@ -52,6 +52,13 @@ class RemovalEndpoints:
         """Raises: NotFound, InvalidInput, Conflict."""
         return self._plan(request.id)
 
+    @handles(api.NODE_WAS_REMOVED)
+    async def was_removed(self, request: api.WasRemovedRequest, call: Call) -> api.WasRemovedResponse:
+        """It tells a stranger nothing about the nodes that the cluster has."""
+        return api.WasRemovedResponse(
+            was_removed=bool(self._context.state.scopes.removal_refusal(request.node_id))
+        )
+
     @handles(api.MACHINE_REMOVE)
     async def remove(self, request: api.RemoveRequest, call: Call) -> api.Empty:
         """The server goes last, because the request may have come through it. Raises: NotFound, Conflict."""

@@ -109,6 +109,9 @@ class Incoming:
         new.feature_level = old.feature_level
         new.incoming = None
         _add_unknown(old.keys, new.keys)
+        # the node of a server has no key whose revocation would lock it out
+        for removed in old.removed_nodes.values():
+            new.removed_nodes.put(removed.id, removed)
         new.carry_over(old, "servers", "writes", "keys", "join_tokens")
         return new
 

@@ -187,6 +187,17 @@ def test_a_failed_or_stopped_preparation_harms_neither_other_tasks_nor_the_cache
     assert result(agent, "good")[0] == "whole"
 
 
+def test_a_plugin_stays_while_a_task_uses_its_programs(agent, tmp_path):
+    wheel(tmp_path / "wheels", "tool", "1", {"tool.py": "def main(): print('used')"}, script="tool")
+    install(agent, "needed", RELEASED, "tool")
+    agent.start()
+    submit(agent, "user", "needed", "while tool; do sleep 0.2; done")
+    wait_for("its output", lambda: "used" in agent.run("job", "logs", "user", check=False).stdout)
+    assert "the tasks of user" in agent.run("plugin", "remove", "needed", check=False).stderr
+    agent.run("job", "stop", "user")
+    agent.run("plugin", "remove", "needed")
+
+
 def test_what_pip_has_damaged_is_named_and_repaired(tmp_path):
     def pip(home, *words):
         subprocess.run([tmp_path / home / "bin/python", "-m", "pip", "-q", *words], check=True)

@@ -221,6 +221,14 @@ def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, ki
     server.as_root("cluster", "remove", "-yes", "-allow-outage", "m2")
 
 
+def test_a_revoked_key_is_no_removal(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    server.as_root("operator", "keys", "revoke", nodes(server)["m2"]["ID"])
+    assert "add -force" in uninstall(node, "-purge", code=1)
+    assert (node.dir / "data").exists()
+
+
 def test_a_colocated_job_moves_as_a_whole(machines):
     server, node, *_ = machines
     form(server, node, role="node")

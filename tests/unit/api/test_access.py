@@ -211,6 +211,7 @@ LogArchive.List                     read-logs                    operator reader
 LogArchive.Read                     read-logs                    operator reader
 Machine.PlanRemoval                 cluster:manage               operator
 Machine.PreflightRemoval            cluster:manage               operator
+Machine.WasRemoved                  -                            operator node stranger
 Machine.Remove                      cluster:manage               operator
 Node.LogOwners                      -                            node
 Node.FetchDisk                      -                            node

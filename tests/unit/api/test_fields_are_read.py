@@ -8,6 +8,7 @@ import pytest
 
 import daemon
 from daemon.api import catalog as api
+from daemon.api.access import OwnKey
 from daemon.api.base import Query, Write
 from daemon.api.resource import PlainResource, payload_field
 
@@ -64,6 +65,8 @@ def test_no_field_of_a_request_is_ignored():
         # the pipeline reads the fields that name the target and the caller
         needs = operation.needs
         known = COMMON | {getattr(each, "field", "") for each in (needs, getattr(needs, "of", None))}
+        if isinstance(needs, OwnKey):
+            known.add("key")
         known = known.union(
             {shared.get(operation.name)}, *(read[kind.__name__] for kind in operation.request.__mro__)
         )

@@ -56,6 +56,27 @@ def test_a_log_continues_where_it_was_interrupted(agent, encamp):
     assert result.err.count("its logs will resume") == 1
 
 
+@pytest.mark.parametrize(
+    ("streams", "has_gap"),
+    [([[0, 1]], False), ([[0, 2]], True), ([[0], [0, 1]], False), ([[0], [1]], True)],
+)
+def test_files_that_were_rotated_out_unread_are_a_gap(agent, encamp, streams, has_gap):
+    """`streams`: the numbers of the files that each sends. All but the last one break."""
+    left = list(streams)
+
+    async def logs(request, stream):
+        await stream.send(b"")
+        for number in left.pop(0):
+            frame = FileFrame(data=b"line\n", file=f"t.stdout.{number}", offset=5, times=((0, NOW_NS),))
+            await stream.send(encode(frame))
+        if left:
+            await unreachable()
+
+    serve_job(agent, replace(make_job(), status=JobStatus.DEAD), (running(id=ALLOC),))
+    agent.on_stream(api.FS_LOGS, logs)
+    assert ("gap: " in encamp("job", "logs", "-f", "-stdout", "web").err) == has_gap
+
+
 def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
     serve_job(agent, replace(make_job(), status=JobStatus.DEAD), (running(client_status=ClientStatus.LOST),))
     agent.on_stream(api.FS_LOGS, lambda request, stream: unreachable())

@@ -100,6 +100,26 @@ def test_only_unused_versions_are_removed(machine):
     assert machine.versions == ["3", "4", "mine"]
 
 
+@pytest.mark.parametrize("name", ["PATH", "PYTHONPATH"])
+def test_a_version_stays_while_a_task_searches_the_folder_of_its_plugin(machine, name):
+    folder = machine.prefix / "versions/1/share/encamp/plugins/good"
+    with subprocess.Popen(["/bin/sh"], env={name: f"/bin:{folder}"}, stdin=subprocess.PIPE):
+        for version in "23":
+            machine.install(version)
+        assert machine.versions == ["1", "2", "3"]
+
+
+def test_plugins_return_after_a_version_that_does_not_know_them(machine):
+    place = "share/encamp/plugins/good/encamp-plugin.json"
+    manifest = machine.prefix / "versions/1" / place
+    manifest.parent.mkdir(parents=True)
+    manifest.write_text('{"version": "1", "points": {"good": "good"}}')
+    machine.install("2")
+    shutil.rmtree(machine.prefix / "versions/2/share")
+    machine.install("3")
+    assert (machine.prefix / "versions/3" / place).exists()
+
+
 def test_another_build_of_a_version_gets_its_own_directory(machine):
     for _ in range(2):
         machine.install("1", build="abc")

@@ -12,6 +12,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.join_token import JoinToken
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.model.log_archive import ArchivedLogs
+from daemon.model.node import RemovedNode
 from daemon.model.scopes import Namespace
 from daemon.model.server import ServerRecord
 from daemon.model.tasks import TaskState
@@ -28,6 +29,7 @@ from daemon.state.commands import (
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import ClusterInit, FeatureLevelSet, MembersSet, RestoreEnd, RestorePart
 from daemon.state.commands.keys import JoinTokenPut, JoinTokenRevoke, JoinTokenUse, KeyEnrol, KeysRevoke
+from daemon.state.commands.nodes import NodePurge
 from daemon.state.state import State
 from daemon.state.tables import TOPICS
 from tests.support.state_factory import World, block, job, plan, uid
@@ -251,3 +253,12 @@ def test_logs_are_hidden_but_kept_while_a_restore_has_taken_their_namespace_away
     assert cluster.state.logs_of("team", "a") is None
     cluster.restore(right)
     assert cluster.state.logs_of("team", "a").first_index == index
+
+
+def test_a_removed_node_stays_locked_out_after_a_restore() -> None:
+    cluster = Cluster("one")
+    cluster.apply(FeatureLevelSet(time_ns=1, level=5))
+    data = cluster.saved()
+    cluster.apply(NodePurge(time_ns=1, node_id="n", removed=RemovedNode(id="n", name="m3", time_ns=1)))
+    cluster.restore(data)
+    assert "was removed" in cluster.state.scopes.node_refusal("n", "default")
