@@ -116,6 +116,8 @@ def uninstall(
         _remove_program(program)
     elif folder is None:
         console.line(f"The program stays in {sys.prefix}.")
+    # a power loss must not bring back the units or the keys
+    os.sync()
     console.line("Nothing of encamp runs here any more.")
 
 
@@ -142,38 +144,51 @@ def _require_unneeded(machine: Machine, config: AgentConfig, console: Console) -
         return machine.was_removed
     try:
         with _session(machine, config, console) as session:
-            if config.server.enabled and not _is_member(session, config):
-                return True
-            has_others = _has_others(session, config)
+            is_former_server = config.server.enabled and not _is_member(session, config)
+            if is_former_server:
+                is_needed = config.client.enabled and not _was_own_node_removed(session)
+            else:
+                is_needed = _has_others(session, config)
     except EncampError as error:
-        if REMOVED in error.message or (not config.server.enabled and _was_node_removed(config, error)):
-            return config.server.enabled
+        if not config.server.enabled and _was_node_removed(config, error):
+            return False
         raise Conflict(
             f"cannot tell whether a cluster still needs this machine: {error}\n"
             "Start its agent, and try again. If the machine was removed, or its cluster is gone, add -force"
         ) from None
-    if has_others:
+    if is_needed:
         raise Conflict(
             f"this machine is still a part of a cluster, which may need its vote, its tasks or its data. Run "
             f"`encamp cluster remove {config.name}` on a server first; to end the whole cluster, add -force"
         )
-    return False
+    return is_former_server
 
 
 def _is_member(session: Session, config: AgentConfig) -> bool:
-    servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
+    """Raises: EncampError."""
+    try:
+        servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
+    except EncampError as error:
+        if REMOVED in error.message:
+            return False
+        raise
     return any(server.name == config.name for server in servers)
 
 
+def _was_own_node_removed(session: Session) -> bool:
+    """The autopilot and `remove-peer` remove only the server of a machine. Raises: EncampError."""
+    return session.call(api.NODE_WAS_REMOVED, key="", node_id=session.own_node_id()).was_removed
+
+
 def _has_others(session: Session, config: AgentConfig) -> bool:
-    """Whether it belongs to a cluster with other machines. Raises: EncampError."""
+    """Whether it belongs to a cluster with other machines. One that is down may be rebooting. Raises: EncampError."""
     own_id = session.own_node_id()
     if not config.server.enabled:
         session.call(api.NODE_GET, id=own_id)
         return True
     servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
     nodes = (node for page in session.pages(api.NODE_LIST) for node in page.nodes)
-    return len(servers) > 1 or any(node.id != own_id and node.status != "down" for node in nodes)
+    return len(servers) > 1 or any(node.id != own_id for node in nodes)
 
 
 def _was_node_removed(config: AgentConfig, refusal: EncampError) -> bool:

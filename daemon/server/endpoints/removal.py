@@ -8,7 +8,7 @@ from collections.abc import Callable
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict
-from daemon.model.node import Node, RemovedNode
+from daemon.model.node import RemovedNode
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster import removal
@@ -43,7 +43,7 @@ class RemovalEndpoints:
                 "this needs encamp 0.5 on all servers; upgrade them, or remove a dead one with "
                 "`encamp operator raft remove-peer`"
             )
-        machine = removal.find_machine(state, servers, text)
+        machine = removal.find_machine(state, [*servers, *self._servers.former()], text)
         planner = self._leader().volumes.planner()
         return removal.plan(state, servers, machine, planner.fleet, planner.move)
 
@@ -70,25 +70,27 @@ class RemovalEndpoints:
             reasons.append(f"it still has {', '.join(left[:5])}; run the command again")
         if reasons:
             raise Conflict(f"{plan.name} was not removed: {reasons[0]}")
-        if plan.node_id:
-            node = self._context.state.node(plan.node_id) or Node(id=plan.node_id, name=plan.name)
-            await self._remove_node(node, plan.server_id)
-        if plan.server_id:
+        await self._lock_out(plan)
+        if any(server.id == plan.server_id for server in self._servers.seen()):
             await remove_server(self._context, self._log, plan.server_id)
         log.warning("the machine %s was removed by an operator", plan.name)
         return api.Empty(index=self._context.state.index)
 
-    async def _remove_node(self, node: Node, server_id: str) -> None:
+    async def _lock_out(self, plan: api.RemovalPlan) -> None:
+        """Forget its node, and record the removal. A machine without a node is recorded by the id of its server."""
         context = self._context
+        id_ = plan.node_id or plan.server_id
+        if not id_:
+            return
+        if leftovers := removal.volumes_on(context.state, id_):
+            volume_ids = tuple(volume.id for volume in leftovers)
+            await context.propose(VolumesForget(time_ns=context.clock.now_ns(), volume_ids=volume_ids))
+        node = context.state.node(id_)
         now_ns = context.clock.now_ns()
-        if leftovers := removal.volumes_on(context.state, node.id):
-            await context.propose(
-                VolumesForget(time_ns=now_ns, volume_ids=tuple(each.id for each in leftovers))
-            )
         command = NodePurge(
-            time_ns=context.clock.now_ns(),
-            node_id=node.id,
-            evaluations=evals.for_node(context, node) if context.state.node(node.id) else (),
-            removed=RemovedNode(id=node.id, name=node.name, server_id=server_id, time_ns=now_ns),
+            time_ns=now_ns,
+            node_id=id_,
+            evaluations=evals.for_node(context, node) if node is not None else (),
+            removed=RemovedNode(id=id_, name=plan.name, server_id=plan.server_id, time_ns=now_ns),
         )
         await context.propose(command)

@@ -79,6 +79,13 @@ class ServerEndpoints:
         records = {server.id: server for server in (*self._context.state.servers(), self._me())}
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
+    def former(self) -> list[ServerHealth]:
+        """Those that the autopilot or `remove-peer` has removed, and that the gossip still knows."""
+        known = {member.id for member in self._log.members()}
+        known.update(row.server_id for row in self._context.state.table("removed_nodes").values())
+        ours = (info for info in self._pool() if info.cluster_id == self._log.cluster_id)
+        return [health_of(info) for info in ours if info.record.id not in known]
+
     @handles(api.SERVER_HEALTH)
     async def health(self, request: api.Query, call: Call) -> api.HealthResponse:
         """The health that the autopilot finds."""

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.signal import Signal
 from daemon.api import catalog as api
-from daemon.api.access import Caller, Role
+from daemon.api.access import Caller, OwnKey, OwnNode, Role
 from daemon.api.base import Answer
 from daemon.api.operation import Kind, Operation
 from daemon.consensus.log import Log
@@ -119,12 +119,18 @@ class LeaderRouter:
                 # the calling server waits by itself, and may know the leader by then
                 raise
             answer = None
-            if caller.role in _CANNOT_FAIL_OVER and not caller.is_relayed and not self._verdict():
+            if caller.role in _CANNOT_FAIL_OVER and not caller.is_relayed and self._may_relay(operation):
                 left_s = until - asyncio.get_running_loop().time()
                 answer = await self._relay.ask(operation, encode(call.on_behalf(request)), left_s)
             if answer is None:
                 raise self._no_leader() from error
             return answer
+
+    def _may_relay(self, operation: Operation[Any, Any]) -> bool:
+        """A removed server serves no commands, but its node is still a part of the cluster, with its volumes."""
+        if not self._verdict():
+            return True
+        return self._log.core.is_removed and isinstance(operation.needs, OwnNode | OwnKey)
 
     async def _route_stream(self, request: Any, call: Call) -> bytes | None:
         # only the leader can tell an index that the cluster has not reached from one that this server still lacks

@@ -162,6 +162,20 @@ def test_the_removal_of_a_dead_server_ends_its_alert_and_at_its_return_its_tasks
     uninstall(dead)
 
 
+def test_the_node_of_a_former_server_stays_in_the_cluster_until_its_volume_has_moved(machines):
+    first, former, *_ = machines
+    form(first, former, role="server")
+    store_on(first, former)
+    wait_for("two voters", lambda: voters(first) == 2, 90)
+    first.as_root("operator", "raft", "remove-peer", "m2")
+    wait_for("its verdict", lambda: "was removed" in former.as_root("job", "status", code=None), 60)
+    assert "cluster remove m2" in uninstall(former, "-purge", code=1)
+
+    assert "cluster key is still on its disk" in first.as_root("cluster", "remove", "-yes", "m2")
+    assert first.as_root("alloc", "exec", "-job", "store", "cat", "/data/starts", stdin="") == "m2\nm1\n"
+    uninstall(former, "-purge")
+
+
 def test_a_node_that_was_away_while_its_server_was_replaced_joins_again(machines):
     old, new, node, *_ = machines
     form(old, node, role="node")
