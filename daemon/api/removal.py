@@ -22,6 +22,8 @@ class RemovalPlan(Answer, frozen=True, kw_only=True):
     #: namespace and id of the jobs that run there, and of those among them that move with their volumes.
     jobs: tuple[tuple[str, str], ...] = ()
     jobs_with_data: tuple[tuple[str, str], ...] = ()
+    #: "JOB.GROUP" of the groups with several instances that all stop, because they follow a volume together.
+    paused_replicas: tuple[str, ...] = ()
     #: the system, periodic and batch jobs that no other node suits.
     tied_jobs: tuple[tuple[str, str], ...] = ()
     #: the names of the volumes that must move.

@@ -41,7 +41,7 @@ _MESSAGE = "the machine is being removed"
 @click.argument("machine", shell_complete=complete.nodes)
 @option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @option("-dry-run", is_flag=True, help="Show the plan, and change nothing.")
-@option("-allow-outage", is_flag=True, help="Go on although some jobs have no place on the other nodes.")
+@option("-allow-outage", is_flag=True, help="Go on although some jobs have no other place, or stop entirely.")
 @option(
     "-leave-data", is_flag=True, help="Go on although static volumes or the mounts of containers stay behind."
 )
@@ -66,6 +66,10 @@ def remove(
     if names and not plan.is_down and not allow_outage:
         advice = "add a node, change or scale the jobs, or use -allow-outage"
         obstacles += (f"the other nodes have no place for all of {names}; {advice}",)
+    if plan.paused_replicas and not plan.is_down and not allow_outage:
+        replicas = ", ".join(plan.paused_replicas)
+        advice = "run them as a job of their own, or use -allow-outage"
+        obstacles += (f"all replicas of {replicas} would stop while the volumes of their job move; {advice}",)
     if plan.data_left and not leave_data:
         advice = "copy what the jobs need, and add -leave-data"
         obstacles += (f"this data would stay behind: {', '.join(plan.data_left)}; {advice}",)

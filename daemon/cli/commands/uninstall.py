@@ -298,6 +298,11 @@ def _remove_program(prefix: Path) -> None:
     for link in [each for each in prefix.iterdir() if each.is_symlink()]:
         if link.resolve().is_relative_to(prefix / "versions"):
             link.unlink()
-    shutil.rmtree(prefix / "versions")
+    for entry in (prefix / "versions").iterdir():
+        if entry.name.startswith(".") and (entry.is_symlink() or entry.is_file()):
+            entry.unlink()
+        elif entry.name.startswith(".") or (entry / "release.json").exists():
+            shutil.rmtree(entry)
     with suppress(OSError):
+        os.rmdir(prefix / "versions")
         os.rmdir(prefix)

@@ -28,6 +28,8 @@ from plugins.logs.times import COARSE_NS, RECORD, index_name
 
 STREAMS = ("stdout", "stderr")
 TAIL_BYTES_MAX = 64 * 1024 * 1024
+#: for plain streams. Frames name their files, so their reader sees such a gap by itself.
+_GAP_LINE = b"\n[encamp: output is missing here, because its files were rotated out before they were read]\n"
 
 
 class Place(NamedTuple):
@@ -53,6 +55,8 @@ class LogReader:
         self._fd = -1
         self._at = 0
         self._times: TimeIndex | None = None
+        #: the last `read` has passed over files that were removed before it could open them.
+        self.has_skipped = False
 
     def _indexes(self) -> list[int]:
         try:
@@ -172,6 +176,7 @@ class LogReader:
 
     def read(self) -> bytes:
         """The next bytes; b"" when there are none for now."""
+        self.has_skipped = False
         while True:
             if self._fd >= 0:
                 data = os.pread(self._fd, CHUNK_BYTES, self._at)
@@ -186,8 +191,11 @@ class LogReader:
                 if data:
                     self._at += len(data)
                     return data
+            finished = self._index
             if not any(self._open(index) for index in newer):
                 return b""
+            if finished >= 0 and self._index > finished + 1:
+                self.has_skipped = True
 
     def frame(self, *, timed: bool) -> FileFrame:
         """The next bytes with their place, and perhaps their times."""
@@ -235,6 +243,8 @@ async def stream_logs(
         while True:
             is_over = ended()
             frame = await in_thread(partial(reader.frame, timed=request.timed))
+            if reader.has_skipped and not request.framed:
+                await stream.send(_GAP_LINE)
             if not frame.data and (is_over or not request.follow):
                 return
             if frame.data or (request.timed and request.framed and not is_idle):

@@ -111,6 +111,7 @@ def plan(
         alloc for alloc in state.allocs_by_node(node_id) if not (alloc.client_terminal or machine.is_down)
     )
     users = (alloc for volume in volumes for alloc, _ in state.volumes.uses(volume))
+    jobs_with_data = sorted({(alloc.namespace, alloc.job_id) for alloc in users})
     tied = list(tied_jobs(state, fleet, node_id)) if node else []
     obstacles = [quorum_obstacle(servers, server)] if server else []
     if node is not None:
@@ -130,7 +131,8 @@ def plan(
         servers=tuple(sorted(other.name for other in servers if other is not server)),
         absent_nodes=_absent_nodes(state, servers) if server else (),
         jobs=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in live})),
-        jobs_with_data=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in users})),
+        jobs_with_data=tuple(jobs_with_data),
+        paused_replicas=tuple(_colocated_replicas(state, jobs_with_data)),
         tied_jobs=tuple(sorted(job.key for job in tied if job.type is not JobType.SERVICE)),
         volumes=tuple(sorted(volume.name for volume in volumes)),
         replaced_copies=tuple(
@@ -139,6 +141,13 @@ def plan(
         data_left=tuple(sorted(set(_unmanaged_data(state, node, tied)))) if node else (),
         obstacles=tuple(dict.fromkeys(filter(None, obstacles))),
     )
+
+
+def _colocated_replicas(state: State, jobs: Sequence[tuple[str, str]]) -> Iterator[str]:
+    for key in jobs:
+        job = state.job(*key)
+        if job is not None and job.colocate and not job.stop:
+            yield from (f"{job.id}.{group.name}" for group in job.task_groups if group.count > 1)
 
 
 def _absent_nodes(state: State, servers: Sequence[ServerHealth]) -> tuple[str, ...]:

@@ -243,6 +243,16 @@ def test_a_revoked_key_is_no_removal(machines):
     assert (node.dir / "data").exists()
 
 
+def test_replicas_that_follow_a_volume_together_stop_only_if_that_is_allowed(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    store_on(server, node)
+    task = 'task "t" {\ndriver = "raw_exec"\nconfig {\ncommand = "/bin/sleep"\nargs = ["1000"]\n}\n}'
+    web = f'colocate = true\ngroup "web" {{\ncount = 2\n{task}\n}}\ngroup "g"'
+    server.as_root("job", "run", "-", stdin=JOB.replace('group "g"', web))
+    assert "all replicas of store.web" in server.as_root("cluster", "remove", "-yes", "m2", code=1)
+
+
 def test_a_colocated_job_moves_as_a_whole(machines):
     server, node, *_ = machines
     form(server, node, role="node")
