@@ -236,10 +236,11 @@ def load(
     """
 
     def look_up(namespace: str, name: str) -> Deployed:
-        from daemon.cli import compose_update, connect
+        from daemon.cli import connect
+        from daemon.cli.compose import updates
 
         session = opened.enter_context(connect.session(settings, console, is_typed=False))
-        return compose_update.deployed(session, session.namespace or namespace, name)
+        return updates.deployed(session, session.namespace or namespace, name)
 
     with ExitStack() as opened:
         parsed = parse(file, look_up=None if is_offline else look_up, **given)

@@ -6,7 +6,7 @@ follows the wall clock: a time that is skipped fires at the first instant after 
 fires once. But a spec that fires in every hour continues in real time. Arguments and results are UTC nanoseconds. The
 time zones are those of the machine's database.
 
-Not here: the history of launches, and how missed launches are handled (daemon.server.launches.periodic).
+Not here: the history of launches, and how missed launches are handled (daemon.server.controllers.launches.periodic).
 """
 
 from __future__ import annotations

@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from daemon.server.alerts.sender import Send, send
 from daemon.server.clock import Clock
 from daemon.server.cluster.peers import Resolve, as_they_are
 from daemon.server.context import Ids
-from daemon.server.ingress.certificates import AskAcme, ask_acme
+from daemon.server.controllers.alerts.sender import Send, send
+from daemon.server.controllers.ingress.certificates import AskAcme, ask_acme
 from daemon.server.variables.tokens import new_signing_key
 
 if TYPE_CHECKING:

@@ -20,12 +20,9 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
-from daemon.server.alerts.delivery import Deliveries
-from daemon.server.alerts.messages import own_ui_url
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
 from daemon.server.auth.keyring import Keyring
-from daemon.server.auth.replication import is_shared_write
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.backups import Backups
 from daemon.server.clock import resume
@@ -40,6 +37,11 @@ from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts.delivery import Deliveries
+from daemon.server.controllers.alerts.messages import own_ui_url
+from daemon.server.controllers.heartbeats.grace import GracePeriod
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.controllers.replication import is_shared_write
 from daemon.server.endpoints.audit import AuditEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
@@ -53,10 +55,8 @@ from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.events.buffer import ChangeBuffer
-from daemon.server.ingress.routes import RouteController
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
-from daemon.server.nodes.grace import GracePeriod
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.ports import ServerPorts

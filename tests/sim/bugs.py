@@ -37,21 +37,21 @@ from daemon.node.volumes.pause import Pause
 from daemon.rpc.failover import Failover
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.reconcile.decision import GroupDecision
-from daemon.server.alerts import cluster_conditions, conditions
 from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
+from daemon.server.controllers.alerts import cluster_conditions, conditions
+from daemon.server.controllers.heartbeats import controller as node_controller
+from daemon.server.controllers.heartbeats.grace import GracePeriod
+from daemon.server.controllers.ingress import routes
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.controllers.mass_loss.controller import MassLossController
+from daemon.server.controllers.multiregion import controller as rollout_controller
+from daemon.server.controllers.volumes import rules as volume_rules
+from daemon.server.controllers.volumes.moves import Planner
 from daemon.server.endpoints import heartbeat as heartbeat_endpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
-from daemon.server.ingress import routes
-from daemon.server.ingress.routes import RouteController
-from daemon.server.mass_loss.controller import MassLossController
-from daemon.server.multiregion import controller as rollout_controller
-from daemon.server.nodes import controller as node_controller
-from daemon.server.nodes.grace import GracePeriod
 from daemon.server.routing.to_region import RegionRouter
-from daemon.server.volumes import rules as volume_rules
-from daemon.server.volumes.moves import Planner
 from daemon.state.apply import nodes as apply_nodes
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply import revival

@@ -8,7 +8,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.policies import SECOND, START_FIRST
-from daemon.server.volumes import rules as volume_rules
+from daemon.server.controllers.volumes import rules as volume_rules
 from tests.sim.mixed import operations
 from tests.sim.mixed.applications import LARGE, Application, service_job
 from tests.sim.mixed.operator import Refused

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from daemon.server.authorities import signing
-from daemon.server.ingress.pem import new_key
+from daemon.server.controllers.ingress.pem import new_key
 from plugins.syscalls import CLONE_NEWNET, setns
 from tests.support.harness import wait_for
 from tests.support.jobs import service

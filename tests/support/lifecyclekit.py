@@ -39,11 +39,11 @@ from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.schedule import schedule
 from daemon.server.context import Ids, ServerContext
-from daemon.server.deployments import rules
-from daemon.server.drain.rules import step
-from daemon.server.gc.rules import Ages, collectable
+from daemon.server.controllers.deployments import rules
+from daemon.server.controllers.drain.rules import step
+from daemon.server.controllers.gc.rules import Ages, collectable
+from daemon.server.controllers.heartbeats.liveness import status_of_returning, status_of_silent
 from daemon.server.nodes import evals
-from daemon.server.nodes.liveness import status_of_returning, status_of_silent
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State

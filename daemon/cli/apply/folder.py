@@ -316,7 +316,7 @@ class Folder:
         )
 
     def _deployed(self, namespace: str, name: str) -> Deployed:
-        from daemon.cli.compose_update import deployed
+        from daemon.cli.compose.updates import deployed
 
         assert self.session is not None
         return deployed(self.session, namespace or self._namespace, name)
@@ -352,7 +352,7 @@ class Folder:
                 ]
             )
         elif self.session is not None:
-            from daemon.cli.compose_local import warn_of_docker_volumes
+            from daemon.cli.compose.local_engine import warn_of_docker_volumes
 
             declared.local = result.needs
             warn_of_docker_volumes(self.session, result.needs)

@@ -323,7 +323,7 @@ class HostVolume(Resource):
                 needs_known_node=self.needs_known_node,
             )
         if self.upload and (found is None or found.is_unfilled):
-            from daemon.cli.compose_data import archive_of
+            from daemon.cli.compose.mount_data import archive_of
             from daemon.cli.volume_archives import upload
 
             upload(session, spec.id, archive_of(self.upload), namespace=self.key.namespace)
@@ -388,7 +388,7 @@ class DeclaredJob(Resource):
     def build(self, session: Session) -> None:
         """Raises: Conflict."""
         if self.local is not None:
-            from daemon.cli.compose_local import provide_images, require_not_in_compose
+            from daemon.cli.compose.local_engine import provide_images, require_not_in_compose
 
             require_not_in_compose(session, self.job, self.local)
             self.built = provide_images(session, self.job, self.local)
@@ -396,9 +396,9 @@ class DeclaredJob(Resource):
     def pull(self, session: Session, meanwhile: Callable[[], None]) -> None:
         """Get the images of a Compose project before anything is written. Raises: InvalidInput."""
         if self.project is not None:
-            from daemon.cli.compose_data import check_edits
-            from daemon.cli.compose_local import require_settings
-            from daemon.cli.compose_update import pull_first
+            from daemon.cli.compose.local_engine import require_settings
+            from daemon.cli.compose.mount_data import check_edits
+            from daemon.cli.compose.updates import pull_first
 
             require_settings(session, self.job, self.project)
             check_edits(session, self.job, self.project)

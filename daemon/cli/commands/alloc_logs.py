@@ -14,7 +14,7 @@ from daemon.cli import alloc_choice, complete
 from daemon.cli.console import write_raw
 from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, option
-from daemon.cli.logpump import Source, pump, read_all, read_tail
+from daemon.cli.logs.pump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
@@ -102,7 +102,7 @@ def logs(
         lines = TAIL_LINES
     kinds = ["stderr"] if stderr else ["stdout", "stderr"] if follow and not stdout else ["stdout"]
     if timestamps or since_ns:
-        from daemon.cli.merged_logs import Output, merge
+        from daemon.cli.logs.merged import Output, merge
 
         wishes: dict[str, Any] = {
             "timestamps": timestamps,

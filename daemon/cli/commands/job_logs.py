@@ -15,11 +15,12 @@ import click
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_GET, JobResponse
-from daemon.cli import alloc_choice, archived_logs, complete
-from daemon.cli.archived_logs import Source
+from daemon.cli import alloc_choice, complete
 from daemon.cli.commands.alloc_logs import since_option, timestamps_option
 from daemon.cli.framework import command, option
-from daemon.cli.merged_logs import Output, merge
+from daemon.cli.logs import archived
+from daemon.cli.logs.archived import Source
+from daemon.cli.logs.merged import Output, merge
 from daemon.cli.session import Session
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
@@ -67,7 +68,7 @@ def logs(session: Session, /, job: str, **wishes: Any) -> None:
     If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
     the node of such a task, and resumes where its output was interrupted.
     """
-    stub = archived_logs.resolve_job(session, job)
+    stub = archived.resolve_job(session, job)
     job_id, namespace = (stub.id, stub.namespace) if stub else (job, session.namespace)
     _Logs(session, job_id, namespace, **wishes).run()
 
@@ -182,7 +183,7 @@ class _Logs:
             self._wishes["reports_gap"] = True
         if found and not wants_history:
             return found
-        older, has_gap = archived_logs.sources(self._session, job_id, self._namespace, since_ns)
+        older, has_gap = archived.sources(self._session, job_id, self._namespace, since_ns)
         self._has_ended_earlier = bool(since_ns) and (
             has_gap or self._has_had_launches or self._job() is None
         )

@@ -73,7 +73,7 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
 def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     """What `job run` would write before it submits a Compose file, each with the action."""
     from daemon.cli.apply.resources import needed
-    from daemon.cli.compose_local import require_settings, warn_of_docker_volumes
+    from daemon.cli.compose.local_engine import require_settings, warn_of_docker_volumes
 
     try:
         require_settings(session, job, needs)

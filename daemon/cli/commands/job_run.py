@@ -120,7 +120,7 @@ def run(
         return 0
     with connect.session(settings, console) as session:
         if adopt and needs is not None:
-            from daemon.cli.compose_adopt import Adoption
+            from daemon.cli.compose.adoption import Adoption
 
             adoption = Adoption(session, job, needs)
             adoption.confirm(yes=yes)
@@ -134,18 +134,18 @@ def _prepare_project(
     session: Session, job: Job, source: JobSource, needs: Needs, *, build: bool, prefer: str
 ) -> tuple[Job, JobSource]:
     """Provide what a Compose project needs besides its job. Returns what to submit."""
-    from daemon.cli import compose_data, compose_local, compose_update
     from daemon.cli.apply.resources import needed
+    from daemon.cli.compose import local_engine, mount_data, updates
 
-    compose_local.require_settings(session, job, needs)
-    compose_local.require_not_in_compose(session, job, needs)
-    compose_local.warn_of_docker_volumes(session, needs)
-    compose_data.check_edits(session, job, needs, prefer)
-    built = compose_local.provide_images(session, job, needs, always=build)
-    marked = compose_update.pull_first(session, job, built=built)
+    local_engine.require_settings(session, job, needs)
+    local_engine.require_not_in_compose(session, job, needs)
+    local_engine.warn_of_docker_volumes(session, needs)
+    mount_data.check_edits(session, job, needs, prefer)
+    built = local_engine.provide_images(session, job, needs, always=build)
+    marked = updates.pull_first(session, job, built=built)
     if marked != job and needs.successor is not None:
         successor, source, needs = needs.successor
-        marked = compose_update.with_revisions(replace(job, task_groups=successor.task_groups), marked)
+        marked = updates.with_revisions(replace(job, task_groups=successor.task_groups), marked)
     for each in needed(marked, needs):
         if each.compare(session).action:
             each.write(session)

@@ -109,7 +109,7 @@ def import_(session: Session, volume: str, docker_volume: str) -> None:
     from daemon.cli import volume_archives
 
     if docker_volume:
-        from daemon.cli import user_engine
+        from daemon.cli.compose import user_engine
 
         user_engine.require_unused(docker_volume)
         count = volume_archives.upload(session, volume, user_engine.archive({".": docker_volume}))

@@ -1,4 +1,4 @@
-"""Stores ACL tokens with encrypted secrets, and deletes those that have expired."""
+"""Stores ACL tokens with encrypted secrets."""
 
 from __future__ import annotations
 
@@ -7,17 +7,12 @@ from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
-from daemon.config.settings import ServerSettings
 from daemon.model.acl import Link, SealedToken, Token, TokenStub, as_kind
-from daemon.model.base import NS_PER_S
 from daemon.model.errors import NotFound
 from daemon.server.context import ServerContext
-from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.commands.acl import AclDelete, TokenPut
+from daemon.state.commands.acl import TokenPut
 from daemon.state.token_table import hash_of
-
-_DELETED_AT_ONCE = 4096
 
 
 class TokenStore:
@@ -80,30 +75,3 @@ class TokenStore:
     def links(self, token: TokenStub) -> tuple[Link, ...]:
         """The token's roles that still exist, with their present names."""
         return tuple(Link(id=role.id, name=role.name) for role in self._context.state.acl.roles_of(token))
-
-
-class ExpiredTokens(Controller):
-    """Deletes tokens some time after they have expired. Until then, their users are told that they have."""
-
-    failure = "deleting expired tokens failed and will be retried"
-    retry_s = 60.0
-
-    def __init__(self, context: ServerContext, config: ServerSettings) -> None:
-        super().__init__(context)
-        self._config = config
-
-    async def reconcile(self) -> float:
-        """Global tokens are deleted in the authoritative region."""
-        before_ns = self._context.clock.wall_ns() - int(self._config.acl_token_gc_threshold_s * NS_PER_S)
-        is_replica = self._config.authoritative_region not in ("", self._context.region)
-        expired = sorted(
-            token.accessor_id
-            for token in self._context.state.acl.tokens.values()
-            if token.is_expired(before_ns) and not (token.global_ and is_replica)
-        )
-        for at in range(0, len(expired), _DELETED_AT_ONCE):
-            keys = tuple(expired[at : at + _DELETED_AT_ONCE])
-            await self._context.propose(
-                AclDelete(time_ns=self._context.clock.now_ns(), table="acl_tokens", keys=keys)
-            )
-        return self.retry_s

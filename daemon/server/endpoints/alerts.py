@@ -30,9 +30,9 @@ from daemon.model.alert import (
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.alerts.cluster_conditions import lost_nodes
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts.cluster_conditions import lost_nodes
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.leader import Leader
 from daemon.server.queries import check_namespace, listed, namespace_of, page

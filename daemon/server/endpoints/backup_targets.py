@@ -14,8 +14,8 @@ from daemon.model.errors import Conflict
 from daemon.model.volume import PAUSES_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.repositories import Repositories, find_target
 from daemon.server.endpoints.resource import PlainEndpoints
-from daemon.server.volumes.repositories import Repositories, find_target
 from daemon.state.commands import BackupRepositoryUpdate, BackupTargetTakeOver
 
 #: the folder and the password of a repository that stays empty. It has no dot, unlike all others.

@@ -21,7 +21,7 @@ from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
-from daemon.server.csi import results
+from daemon.server.controllers.csi import results
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, in_list, listed, namespace_of, page
 from daemon.state.csi import row_key

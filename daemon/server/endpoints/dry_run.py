@@ -15,7 +15,7 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.server.context import ServerContext
-from daemon.server.launches.periodic import fresh
+from daemon.server.controllers.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.state.apply.jobs import resubmitted
 from daemon.state.job_versions import as_launched, same_spec

@@ -19,7 +19,7 @@ from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.catalog import TOPICS, Found
 from daemon.server.events.topics import Topics
 from daemon.server.queries import namespace_of
-from daemon.server.wall_time.convert import shown
+from daemon.server.time_of_day import shown
 from daemon.state.changes import Changes
 
 #: seconds without an event after which an empty frame is sent.

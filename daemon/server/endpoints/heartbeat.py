@@ -20,11 +20,11 @@ from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, beat_interval_s, report_interval_s
 from daemon.server.auth.node_secret import authenticate, check_secret, runs_on
 from daemon.server.context import ServerContext
+from daemon.server.controllers.heartbeats.liveness import is_starting_too_long, status_of_returning
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.duplicate_agents import takeover_after_s
-from daemon.server.nodes.liveness import is_starting_too_long, status_of_returning
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
 from daemon.state.commands.nodes import NodeRestart
 

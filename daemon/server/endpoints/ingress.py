@@ -18,8 +18,8 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.server.ingress.certificates import AUTHORITY
-from daemon.server.ingress.status import Status
+from daemon.server.controllers.ingress.certificates import AUTHORITY
+from daemon.server.controllers.ingress.status import Status
 from daemon.server.leader import Leader
 from daemon.server.queries import check_namespace, find, listed, namespace_of
 from daemon.state.commands import CertificatesUpdate, Command, IngressAcmePut, IngressApprove, IngressUiPut

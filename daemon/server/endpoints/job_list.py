@@ -27,7 +27,7 @@ from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.launches.periodic import next_ns
+from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.queries import (
     PAGE_MAX,
     blocking,

@@ -32,12 +32,12 @@ from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import require_volumes
 from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext
-from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
-from daemon.server.disruptions.outages import update_outages
+from daemon.server.controllers.csi.jobs import denied_host_volumes, volume_warnings
+from daemon.server.controllers.disruptions.outages import update_outages
+from daemon.server.controllers.ingress.status import Status, route_warnings
+from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
-from daemon.server.ingress.status import Status, route_warnings
-from daemon.server.launches.periodic import next_ns
 from daemon.server.leader import Leader
 from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
 from daemon.server.queries import namespace_of

@@ -9,9 +9,9 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.controllers.launches.parameterized import check_dispatch, dispatched_child
+from daemon.server.controllers.launches.periodic import Due
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.launches.parameterized import check_dispatch, dispatched_child
-from daemon.server.launches.periodic import Due
 from daemon.server.places import marked, require_places, require_priority
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch

@@ -23,15 +23,15 @@ from daemon.model.service import SUSPECTS_SINCE, ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
-from daemon.server.disruptions.outages import drain_outages
-from daemon.server.drain.rules import marked_but_not_moved
+from daemon.server.controllers.disruptions.outages import drain_outages
+from daemon.server.controllers.drain.rules import marked_but_not_moved
+from daemon.server.controllers.volumes.placement import VolumesByNode
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.reports import is_unchanged, with_cluster_times
 from daemon.server.nodes.watch import JOURNAL_FROM, NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
-from daemon.server.volumes.placement import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.apply.revival import lost_with
 from daemon.state.commands import (

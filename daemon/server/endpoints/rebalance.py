@@ -65,7 +65,7 @@ class RebalanceEndpoints(Endpoints):
     @handles(api.REBALANCE_GET)
     async def get(self, request: api.Query, call: Call) -> api.RebalanceResponse:
         """The progress, and the automatic setting."""
-        from daemon.server.rebalance.rules import pause, setting
+        from daemon.server.controllers.rebalance.rules import pause, setting
 
         state = self._context.state
 

@@ -9,9 +9,9 @@ from daemon.api.access import Caller, Role
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.server.auth.keyring import Keyring
-from daemon.server.auth.replication import TOPICS, read_shared, shared_tables
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.controllers.replication import TOPICS, read_shared, shared_tables
 from daemon.server.queries import blocking
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.commands import AuthoritySet

@@ -12,6 +12,7 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.authorities.store import Authorities
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.endpoints.acl_policies import PolicyEndpoints, RoleEndpoints
 from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
 from daemon.server.endpoints.alerts import AlertEndpoints
@@ -64,7 +65,6 @@ from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
-from daemon.server.volumes.repositories import Repositories
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,9 @@ from daemon.consensus.log import Log
 from daemon.model.errors import Conflict
 from daemon.model.node import RemovedNode
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster import removal
 from daemon.server.context import ServerContext
+from daemon.server.controllers.autopilot.controller import remove_server
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals

@@ -10,9 +10,9 @@ from daemon.model.errors import EncampError
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster.other_places import LastInstances, last_instances
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.replacements import tasks_to_check
 from daemon.server.leader import Leader
 from daemon.server.routing.to_node import NodeRouter
-from daemon.server.volumes.replacements import tasks_to_check
 
 #: a missing image is refused at once. A pull that takes longer is left to the start.
 _LIMIT_S = 20.0

@@ -1,4 +1,4 @@
-"""Job.Restart: carries out the steps that `daemon/server/disruptions/restart.py` decides."""
+"""Job.Restart: carries out the steps that `daemon/server/controllers/disruptions/restart.py` decides."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from daemon.model.errors import Conflict, EncampError
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.disruptions.restart import Member, Progress, Restart, progress_of
-from daemon.server.disruptions.waits import Wait
+from daemon.server.controllers.disruptions.restart import Member, Progress, Restart, progress_of
+from daemon.server.controllers.disruptions.waits import Wait
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.leader import Leader
 from daemon.server.queries import find_job

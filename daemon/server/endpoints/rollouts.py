@@ -20,8 +20,8 @@ from daemon.model.rollout import General, Phase, Rollout, for_all_regions
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.multiregion.controller import advance
-from daemon.server.multiregion.rules import Step, own_step
+from daemon.server.controllers.multiregion.controller import advance
+from daemon.server.controllers.multiregion.rules import Step, own_step
 from daemon.server.queries import blocking, namespace_of
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.commands import DeploymentStatusUpdate

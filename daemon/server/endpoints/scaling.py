@@ -15,8 +15,8 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
+from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.launches.periodic import next_ns
 from daemon.server.places import require_places
 from daemon.server.queries import blocking, find_job, listed, page
 from daemon.server.why.reasons import current_deployment

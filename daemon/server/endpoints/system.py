@@ -10,9 +10,9 @@ from daemon.model.errors import Unavailable
 from daemon.model.server import UNOPENED_ADDRESS
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
+from daemon.server.controllers.gc.rules import Ages
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.topics import StreamEvent, Topics, events_of
-from daemon.server.gc.rules import Ages
 from daemon.server.leader import Leader
 
 #: seconds without an event after which a heartbeat `{}` is sent.

@@ -19,10 +19,10 @@ from daemon.model.variable import (
 )
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
+from daemon.server.controllers.key_rotation import shown
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, written_stub
 from daemon.server.variables.encrypter import Encrypter
-from daemon.server.variables.key_rotation import shown
 from daemon.state.commands.variables import (
     RootKeysPut,
     VariableAcquire,

@@ -12,8 +12,8 @@ from daemon.model.job_kinds import is_parent
 from daemon.model.seeds import hidden_data, switched_volume
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.authorize import require_volumes
+from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.launches.periodic import next_ns
 from daemon.server.places import marked, require_places, require_priority
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag

@@ -32,13 +32,18 @@ from daemon.model.volume import (
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.found import accepted_with, record_for
+from daemon.server.controllers.volumes.moves import backed_up_together, require_idle
+from daemon.server.controllers.volumes.placement import find_volume, is_current, out_of_reach, too_old
+from daemon.server.controllers.volumes.repositories import (
+    Repositories,
+    choose_snapshot,
+    same_backup,
+    stored_repository,
+)
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.routing.to_node import NodeRouter
-from daemon.server.volumes.found import accepted_with, record_for
-from daemon.server.volumes.moves import backed_up_together, require_idle
-from daemon.server.volumes.placement import find_volume, is_current, out_of_reach, too_old
-from daemon.server.volumes.repositories import Repositories, choose_snapshot, same_backup, stored_repository
 from daemon.state.commands import BackupRepositoryUpdate, BindingsRelease, VolumesPut
 
 

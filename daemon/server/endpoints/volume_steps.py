@@ -14,10 +14,10 @@ from daemon.model.volume import READY, RESTORE, DynamicVolume, Step
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.orders import Members
+from daemon.server.controllers.volumes.replacements import arriving_tasks
+from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.leader import Leader
-from daemon.server.volumes.orders import Members
-from daemon.server.volumes.replacements import arriving_tasks
-from daemon.server.volumes.repositories import Repositories
 from daemon.state.commands import BackupRepositoryUpdate
 
 

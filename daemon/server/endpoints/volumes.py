@@ -30,13 +30,13 @@ from daemon.model.volume import (
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
+from daemon.server.controllers.volumes.moves import NO_RESTIC, backed_up_together
+from daemon.server.controllers.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
+from daemon.server.controllers.volumes.repositories import find_target, stored_repository
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
-from daemon.server.volumes.moves import NO_RESTIC, backed_up_together
-from daemon.server.volumes.placement import changed, find_volume, out_of_reach, placed, too_old
-from daemon.server.volumes.repositories import find_target, stored_repository
 from daemon.state.commands import VolumeClaimRemove, VolumesForget, VolumesPut
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from daemon.model.base import Wire, to_plain
-from daemon.server.wall_time.convert import shown
+from daemon.server.time_of_day import shown
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.calendar import Calendar
 from daemon.state.changes import Changes

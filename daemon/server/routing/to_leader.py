@@ -41,7 +41,7 @@ from daemon.server.routing.follower_lag import FollowerLag
 from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
 from daemon.server.routing.idempotency import first_answer
 from daemon.server.routing.relay import Relay
-from daemon.server.wall_time.convert import shown
+from daemon.server.time_of_day import shown
 from daemon.state.commands.base import Command
 from daemon.state.levels import check_level
 from daemon.state.write_table import Repeated

@@ -24,9 +24,9 @@ from daemon.model.scopes import ALL
 from daemon.model.service import Health
 from daemon.model.wording import many
 from daemon.scheduler.reconcile.run_limits import finished_and_active
-from daemon.server.deployments.fail_fast import cause_of
-from daemon.server.deployments.rules import finished
-from daemon.server.mass_loss.rules import losses, release_times
+from daemon.server.controllers.deployments.fail_fast import cause_of
+from daemon.server.controllers.deployments.rules import finished
+from daemon.server.controllers.mass_loss.rules import losses, release_times
 from daemon.state.state import State
 from plugins.durations import format_duration
 

@@ -2,7 +2,7 @@
 
 Theory: a claim is stored in the same entry as its allocation, so of two plans that want one volume only the first
 wins. Only allocations that shall go on running count against a placement: it may be stored while its predecessor still
-holds the volume, and its claim then waits (daemon/server/csi/rules.py).
+holds the volume, and its claim then waits (daemon/server/controllers/csi/rules.py).
 """
 
 from __future__ import annotations

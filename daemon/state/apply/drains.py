@@ -3,7 +3,7 @@
 Theory: a drain makes its node ineligible, and the node stays so after the drain, unless the command says otherwise. The
 forced deadline counts from the entry's time, and starts again with every change of the drain.
 
-Not here: which allocations move, and when (daemon/server/drain/rules.py).
+Not here: which allocations move, and when (daemon/server/controllers/drain/rules.py).
 """
 
 from __future__ import annotations

@@ -276,8 +276,8 @@ def _shape(node: Node) -> tuple[object, ...]:
 # Quarantine: marks on nodes where the work of several jobs failed.
 #
 # Theory: a mark does not change the node's status. A mark that is in effect keeps new work away from the node, and
-# changes its epoch; running work continues. The leader decides (daemon/server/quarantine/rules.py), but if an operator
-# has decided otherwise in the meantime, that wins.
+# changes its epoch; running work continues. The leader decides (daemon/server/controllers/quarantine/rules.py),
+# but if an operator has decided otherwise in the meantime, that wins.
 
 
 @applies(NodesQuarantine)

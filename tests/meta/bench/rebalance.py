@@ -14,7 +14,7 @@ from daemon.model.resources import Resources
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.server.clock import Clock
 from daemon.server.context import Ids, ServerContext
-from daemon.server.rebalance.controller import RebalanceController
+from daemon.server.controllers.rebalance.controller import RebalanceController
 from daemon.simulate.world import World
 from daemon.state.commands import SchedulerConfigSet
 from daemon.state.state import State

@@ -7,7 +7,7 @@ from daemon.cli.views.why import why as lines
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.tasks import EventType
-from daemon.server.gc.rules import Ages, collectable
+from daemon.server.controllers.gc.rules import Ages, collectable
 from daemon.server.why.job import why
 from tests.support.fleetkit import SECOND
 from tests.support.lifecyclekit import Cluster, service

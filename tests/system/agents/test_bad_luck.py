@@ -14,7 +14,7 @@ from contrib.cluster.local import Member, end_relatives, relatives
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.server.mass_loss.rules import FEW
+from daemon.server.controllers.mass_loss.rules import FEW
 from tests.support.harness import wait_for
 from tests.support.hosts import Hosts, Place, hosts
 from tests.support.jobs import service

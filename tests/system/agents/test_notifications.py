@@ -11,7 +11,7 @@ import pytest
 from aiosmtpd.controller import Controller
 
 from daemon.model.alert import REJECTED
-from daemon.server.alerts import sender
+from daemon.server.controllers.alerts import sender
 from tests.support.harness import wait_for, with_word
 from tests.support.loopback import logs, loopback_cluster
 from tests.support.webkit import Answer, Handler, Web, serving

@@ -17,8 +17,8 @@ from aiosmtpd.controller import Controller
 
 from daemon.model.alert import REJECTED, TEST_ID
 from daemon.notify.outcome import PARTIAL, is_final
-from daemon.server.alerts import sender
-from daemon.server.ingress.certificates import ask_acme
+from daemon.server.controllers.alerts import sender
+from daemon.server.controllers.ingress.certificates import ask_acme
 from tests.support.webkit import Answer, Handler, Web, serving
 
 OK = Answer(b'{"ok": true, "requestId": "1", "errcode": 0, "code": 0}')

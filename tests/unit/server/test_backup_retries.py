@@ -3,7 +3,7 @@
 import pytest
 
 from daemon.model.volume import BACKUP, BackupPolicy, DynamicVolume, VolumeOperation
-from daemon.server.volumes.rules import backup_due_ns
+from daemon.server.controllers.volumes.rules import backup_due_ns
 
 MINUTE = 60 * 10**9
 MIDNIGHT = 20_000 * 1440 * MINUTE

@@ -8,7 +8,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, VersionTag
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.server.clock import Clock, resume
-from daemon.server.wall_time.convert import shown
+from daemon.server.time_of_day import shown
 from daemon.state.calendar import STEPS_KEPT, Calendar, Step
 from daemon.state.commands.cluster import CalendarStep, FeatureLevelSet, Noop
 from daemon.state.state import State

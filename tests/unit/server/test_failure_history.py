@@ -14,7 +14,7 @@ from daemon.model.failure import FAILURES_KEPT, FAILURES_KEPT_NS
 from daemon.model.job import ReschedulePolicy
 from daemon.model.tasks import CHILD_OOM, TaskState
 from daemon.node.runner import task_events as e
-from daemon.server.gc.rules import Ages, collectable
+from daemon.server.controllers.gc.rules import Ages, collectable
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State

@@ -24,7 +24,7 @@ from daemon.model.plan import EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
 from daemon.server.config import ServerConfig
-from daemon.server.gc.rules import Ages
+from daemon.server.controllers.gc.rules import Ages
 from daemon.state.state import State
 from tests.support.serverkit import Kit, cancelled, make_job
 from tests.support.virtual_time import monotonic

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from daemon.cli.timeline import DELAY_S, Log, due
+from daemon.cli.logs.timeline import DELAY_S, Log, due
 from daemon.node.serve.logs import LogReader
 from plugins.docker_driver.logframes import Message, Position, Resume
 from plugins.logs.rotate import RotatingFile

@@ -19,7 +19,7 @@ from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
 from daemon.model.volume import MKDIR, DynamicVolume
-from daemon.server.volumes.placement import plugin_attribute
+from daemon.server.controllers.volumes.placement import plugin_attribute
 from daemon.state.commands import JobRegister
 from daemon.state.commands.alerts import SilencePut
 from tests.support.aclkit import WITH_ACLS, ask, put_policy, token_for

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.rpc.timeouts import BEAT_S, EXPIRY_S
-from daemon.server.nodes.grace import CROWD_MIN, EXPECT_EVERY_S, LARGE_MIN, Arrivals
+from daemon.server.controllers.heartbeats.grace import CROWD_MIN, EXPECT_EVERY_S, LARGE_MIN, Arrivals
 
 
 def excused(seconds, arriving=lambda second: (), silent=lambda second: 0, nodes=10_000, interval_s=20.0):

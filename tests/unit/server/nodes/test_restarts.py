@@ -18,8 +18,8 @@ from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, Constraint, DisconnectStrategy
 from daemon.rpc.timeouts import BEAT_S, START_MAX_S
 from daemon.server.config import ServerConfig
-from daemon.server.gc.rules import Ages, collectable
-from daemon.server.nodes.controller import INTERVAL_S
+from daemon.server.controllers.gc.rules import Ages, collectable
+from daemon.server.controllers.heartbeats.controller import INTERVAL_S
 from daemon.state.commands import PlanApply
 from tests.support.quotakit import attach, put_quota
 from tests.support.serverkit import Kit, make_job

@@ -302,7 +302,7 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
             *(f"HostVolume.{each}" for each in ("Move", "Backup", "Restore", "Cancel", "Release")),
             *("HostVolume.Accept", "HostVolume.Confirm"),
             *("BackupTarget.Upsert", "BackupTarget.Delete", "BackupTarget.TakeOver"),
-            # and tests/unit/server/alerts/test_alerts.py these
+            # and tests/unit/server/controllers/alerts/test_alerts.py these
             *(
                 "Notifier.Upsert",
                 "Notifier.Delete",
@@ -310,7 +310,7 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
                 "Alert.SilenceInNamespace",
                 "Alert.Dismiss",
             ),
-            # and tests/unit/server/ingress/test_routes.py these
+            # and tests/unit/server/controllers/ingress/test_routes.py these
             *("Ingress.Approve", "Ingress.SetAcme", "Ingress.SetUI", "Route.Retry"),
         }
         state = kit.server.context.state

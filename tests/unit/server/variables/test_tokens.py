@@ -18,7 +18,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.server.config import ServerConfig
-from daemon.server.variables.key_rotation import AGE_NS, PUBLISH_NS
+from daemon.server.controllers.key_rotation import AGE_NS, PUBLISH_NS
 from daemon.server.variables.tokens import jwks
 from tests.support.serverkit import Kit, make_job, make_node
 

@@ -12,7 +12,8 @@ from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.variable import VariableLock
 from daemon.server.config import ServerConfig
-from daemon.server.variables import locks, sealing
+from daemon.server.controllers import locks
+from daemon.server.variables import sealing
 from daemon.server.variables.sealing import WrappingKeys
 from tests.support.serverkit import Kit
 

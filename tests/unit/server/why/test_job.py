@@ -14,7 +14,7 @@ from daemon.model.resources import Network, Port, Resources
 from daemon.model.scopes import NodePool
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.node.runner import task_events
-from daemon.server.gc.rules import Ages
+from daemon.server.controllers.gc.rules import Ages
 from daemon.state.commands import NodePoolUpsert
 from tests.support.serverkit import Kit, make_job, make_node
 from tests.support.virtual_time import time_ns

@@ -11,7 +11,7 @@ from daemon.model.node import Node
 from daemon.model.plan import AllocMark
 from daemon.model.policies import DisconnectStrategy
 from daemon.node.client_stop import must_stop
-from daemon.server.nodes.liveness import status_of_returning, status_of_silent
+from daemon.server.controllers.heartbeats.liveness import status_of_returning, status_of_silent
 from daemon.state.commands import AllocClientUpdate, ClientUpdate, EvalsUpsert, NodeStatusUpdate
 from tests.support.state_factory import World, alloc, evaluation, plan, uid
 

@@ -1,0 +1,1 @@
+"""What commands do for a Compose project, besides translating it (daemon/compose)."""

@@ -1,0 +1,190 @@
+"""What `job run`, `job plan` and `apply` ask of a cluster that may run a Compose project already."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from functools import partial
+from types import MappingProxyType
+
+from msgspec.structs import replace
+
+from daemon.api.allocs import ALLOC_LIST, ALLOC_PULL, PULL_SINCE, Pulled
+from daemon.api.autopilot import SERVER_MEMBERS
+from daemon.api.jobs import JOB_GET, JOB_PLAN
+from daemon.api.volumes import VOLUME_LIST
+from daemon.cli.compose.mount_data import node_with
+from daemon.cli.ports import features
+from daemon.cli.session import CALL_S, Session
+from daemon.cli.text import clean
+from daemon.compose.edition import IMAGE_REVISION, META, Deployed, Registered
+from daemon.jobspec.updates import is_destructive
+from daemon.model.alloc import Allocation
+from daemon.model.base import decode
+from daemon.model.defaults import canonicalize
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.resources import Network
+
+
+def deployed(session: Session, namespace: str, name: str) -> Deployed:
+    """The job of a project, the level of the servers, and the volumes."""
+    job, is_hidden = None, False
+    try:
+        job = session.call(JOB_GET, id=name, namespace=namespace, allow_stale=False).job
+    except (NotFound, PermissionDenied) as error:
+        if is_hidden := isinstance(error, PermissionDenied):
+            with suppress(PermissionDenied, InvalidInput):
+                job, is_hidden = _outline(session, namespace, name), False
+    try:
+        pages = session.pages(VOLUME_LIST, namespace=namespace, allow_stale=False)
+        records = [each for page in pages for each in page.volumes]
+        volumes = {each.name for each in records}
+    except (NotFound, InvalidInput, PermissionDenied):
+        # the namespace may not exist yet
+        records = []
+        volumes = {
+            each.source for group in (job.task_groups if job else ()) for each in group.volumes.values()
+        }
+    known = features(session)
+    return Deployed(
+        job,
+        _level(session),
+        is_hidden,
+        frozenset(volumes),
+        has_private_ports=known.has_private_ports,
+        common_level=known.common_level,
+        registered={
+            each.copy_of or each.name: Registered(each.node_id, each.host_path, bool(each.copy_of))
+            for each in sorted(records, key=lambda each: not each.copy_of)
+            if not each.plugin_id
+        },
+        mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
+        find_node=partial(node_with, session, namespace),
+    )
+
+
+def with_revisions(job: Job, marked: Job) -> Job:
+    """The job with the changes that `pull_first` has made to another conversion of its file."""
+    meta = {task.name: task.meta for group in marked.task_groups for task in group.tasks}
+    groups = (
+        replace(group, tasks=tuple(replace(task, meta=meta[task.name]) for task in group.tasks))
+        for group in job.task_groups
+    )
+    return replace(job, task_groups=tuple(groups))
+
+
+def _outline(session: Session, namespace: str, name: str) -> Job | None:
+    """The job with nothing but its edition, for a token that may submit jobs and not read them."""
+    task = Task(name="a", driver="docker", config={"image": "a"})
+    group = TaskGroup(name="a", count=0, tasks=(task,), networks=(Network(mode="bridge"),))
+    probe = Job(id=name, name=name, namespace=namespace or "default", node_pool="", task_groups=(group,))
+    found = session.call(JOB_PLAN, job=probe, only_diff=True, namespace=namespace)
+    fields = found.diff.fields if found.diff is not None else ()
+    meta = {META: next((each.old for each in fields if each.name == f"Meta[{META}]"), "1")}
+    return Job(id=name, meta=meta) if found.job_modify_index else None
+
+
+def _level(session: Session) -> int:
+    with suppress(PermissionDenied):
+        return session.call(SERVER_MEMBERS).feature_level
+    # a token without node:read. An older server would drop the keys that it does not know, such as segments
+    try:
+        with session.stream(ALLOC_PULL, id="") as stream:
+            stream.recv(CALL_S)
+    except (NotFound, InvalidInput, PermissionDenied) as error:
+        if error.message.startswith(UNKNOWN_METHOD):
+            return PULL_SINCE - 1
+    return PULL_SINCE
+
+
+def pull_first(
+    session: Session,
+    job: Job,
+    meanwhile: Callable[[], None] = lambda: None,
+    built: Mapping[str, bool] = MappingProxyType({}),
+) -> Job:
+    """Let the nodes that run the project get the images of its next version. Raises: InvalidInput.
+
+    Returns the job with a change in each task whose image is new under the same name, so that a deployment replaces it.
+    `meanwhile` is called every second. `built`: images that have just changed, and whether they were pushed.
+    """
+    before, level, is_hidden, *_ = deployed(session, job.namespace, job.id)
+    is_hidden = is_hidden or (before is not None and not before.task_groups)
+    if is_hidden or (before is not None and level < PULL_SINCE):
+        why = "this token may not read jobs" if is_hidden else "not all servers are upgraded"
+        session.console.warn(f"images are pulled after the old containers have stopped, because {why}")
+    if before is None or is_hidden or level < PULL_SINCE:
+        return job
+    pages = session.pages(ALLOC_LIST, job=job.id, namespace=job.namespace)
+    running = [
+        each
+        for page in pages
+        for each in page.allocations
+        if each.client_status == ClientStatus.RUNNING and not each.terminal
+    ]
+    whole, pushed = canonicalize(job), [image for image, is_pushed in built.items() if is_pushed]
+    kept = {group.name for group in whole.task_groups if not is_destructive(before, whole, group.name)}
+    renewed = set(built)
+    for group in (each for each in whole.task_groups if each.count):
+        own = {each.node_id: each for each in running if each.task_group == group.name}
+        for alloc in own.values() or (running[:1] if job.colocate else ()):
+            for task in group.tasks:
+                is_due = group.name not in kept or "pull_policy" in task.config
+                if (
+                    is_due
+                    and _pull(session, alloc, task, meanwhile, pushed)
+                    and _image(before, task) == task.config["image"]
+                ):
+                    renewed.add(task.config["image"])
+    revision = {IMAGE_REVISION: str(before.job_modify_index)}
+
+    def marked(group: TaskGroup) -> TaskGroup:
+        # as after `docker compose down`, a migration runs again: the data may have been restored meanwhile
+        is_repeated = before.stop and group.once
+        tasks = (
+            replace(task, meta=task.meta | revision)
+            if is_repeated or task.config["image"] in renewed
+            else task
+            for task in group.tasks
+        )
+        return replace(group, tasks=tuple(tasks))
+
+    return replace(job, task_groups=tuple(map(marked, job.task_groups)))
+
+
+def _image(job: Job, like: Task) -> str:
+    return next(
+        (task.config.get("image", "") for group in job.task_groups if (task := group.task(like.name))), ""
+    )
+
+
+def _pull(
+    session: Session, alloc: Allocation, task: Task, meanwhile: Callable[[], None], pushed: Collection[str]
+) -> bool:
+    image = task.config["image"]
+    policy = (
+        "always" if image in pushed or task.config.get("force_pull") else task.config.get("pull_policy", "")
+    )
+    wish = {"id": alloc.id, "namespace": alloc.namespace, "task": task.name, "image": image, "policy": policy}
+    try:
+        with (
+            session.console.patience(clean(f"the image {image}")),
+            session.stream(ALLOC_PULL, **wish) as stream,
+        ):
+            # the node limits the time of a pull
+            found = None
+            while found is None:
+                meanwhile()
+                with suppress(TimeoutError):
+                    found = decode(stream.recv(1.0) or b"", Pulled)
+    except (Unavailable, NotFound) as error:
+        # an update must stay possible while the node is away
+        session.console.warn(clean(f"the image {image} was not pulled ahead of the update: {error.message}"))
+        return False
+    if found.problem:
+        raise InvalidInput(
+            f'the job "{alloc.job_id}" was not updated, because "{task.name}" has no image: {found.problem}'
+        )
+    return found.is_new

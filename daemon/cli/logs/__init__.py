@@ -1,0 +1,1 @@
+"""How commands find, read and merge the logs of tasks."""

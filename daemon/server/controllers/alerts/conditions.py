@@ -1,0 +1,156 @@
+"""Derives the alerts about jobs, their deployments and their launches. Pure."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from daemon.health.batch import START_NS, overdue_launch
+from daemon.health.deadlines import Deadlines
+from daemon.health.job_health import Assessment, failed_deployment_problem, reverted_deployment, stuck_launch
+from daemon.model.alert import Alert
+from daemon.model.deployment import Deployment
+from daemon.model.enums import DeploymentStatus, JobHealth, JobPhase
+from daemon.model.job import Job
+from daemon.model.job_kinds import is_parent
+from daemon.model.launch import Launches
+from daemon.model.severity import Severity
+from daemon.model.variable import APPLY_RECORDS
+from daemon.model.wording import size
+from daemon.server.controllers.disruptions.waits import Waits
+from daemon.server.why.reasons import current_deployment, is_behind
+from daemon.state.state import State
+
+Healths = Mapping[tuple[str, str], Assessment]
+
+
+def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
+    """Their conditions and latest events."""
+    for key, found in healths.items():
+        if found.severity.is_problem or found.phase is JobPhase.REVERTED:
+            job = state.job(*key)
+            if job is not None and not is_parent(job):
+                yield from _of_job(state, job, found)
+        elif found.phase is JobPhase.DEPLOYING and _has_waited_long(state.latest_deployment(*key), now_ns):
+            yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
+    for row in state.table("launches").values():
+        if (job := state.job(row.namespace, row.job_id)) is not None and is_parent(job) and not job.stop:
+            yield from _of_launches(state, job, row, now_ns)
+    yield from _oom_kills(state)
+
+
+def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
+    """`path` and `text` have `{}` for the job."""
+    namespace, id_ = key
+    name = f"job {id_}" if namespace == "default" else f"job {namespace}/{id_}"
+    return Alert(
+        id=path.format(f"{namespace}/{id_}"),
+        summary=text.replace("{}", name, 1),
+        namespace=namespace,
+        job_id=id_,
+        **fields,
+    )
+
+
+def _has_waited_long(deployment: Deployment | None, now_ns: int) -> bool:
+    """A group that waits for `depends_on` has no deadline that would fail its deployment."""
+    if deployment is None or deployment.status is not DeploymentStatus.RUNNING or deployment.is_promotable:
+        return False
+    waiting = (group for group in deployment.task_groups.values() if group.waiting)
+    return any(
+        now_ns > deployment.modify_time_ns + max(group.progress_deadline_ns, START_NS) for group in waiting
+    )
+
+
+def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
+    if found.severity.is_problem and not _is_only_about_deployment(state, job, found):
+        text = "{} has failed" if found.health is JobHealth.FAILED else f"{{}} is {found.health}"
+        if found.problem:
+            text += f": {found.problem}"
+        yield _about(job.key, "job/{}", text, critical=found.severity is Severity.CRITICAL)
+    if (failed := current_deployment(state, job)) is not None and not failed.active:
+        text = f"the deployment of version {job.version} of {{}} has failed"
+        # its receivers know this id from the revert, and would go on believing that the job has been repaired
+        is_revert = job.reverts_to >= 0 and reverted_deployment(state, job) is not None
+        if is_revert:
+            text += f", which was the revert to version {job.reverts_to}"
+        since_ns = state.calendar.day_ns(failed.modify_time_ns)
+        yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert)
+    elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
+        text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
+        at_ns = state.calendar.day_ns(failed.modify_time_ns)
+        yield _about(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
+
+
+def _is_only_about_deployment(state: State, job: Job, found: Assessment) -> bool:
+    """The job was reverted, or all its instances have come up just too late. The deployment's alert says so."""
+    if found.problem == failed_deployment_problem(job) and found.available == found.wanted > 0:
+        return not is_behind(job, state.alloc_outlines(*job.key))
+    return found.health is JobHealth.REVERTED
+
+
+def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
+    """Operations that have waited too long for the disruption budget."""
+    for wait in waits.current(state, now_ns):
+        if wait.is_overdue(now_ns):
+            yield _about(
+                wait.job.key,
+                "job/{}/waiting",
+                f"a {wait.disruption} of {{}} is waiting for available instances",
+                since_ns=state.calendar.day_ns(wait.since_ns),
+                details=(wait.describe(state, now_ns),),
+            )
+
+
+def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator[Alert]:
+    if failed := [each for each in row.runs if each.outcome == "failed"]:
+        last = max(failed, key=lambda each: each.ended_ns)
+        # dispatches are independent of each other: a later one does not repair an earlier one
+        lasts = job.parameterized_job is None and row.last_failed is not None
+        yield _about(
+            *(job.key, "launch/{}/failed", "a launch of {} has failed"),
+            status="firing" if lasts else "event",
+            critical=True,
+            launch_id=last.job_id,
+            since_ns=last.ended_ns,
+            event_ns=last.ended_ns,
+        )
+    if (launch := stuck_launch(state, job, Deadlines(now_ns))) is not None:
+        text = "a launch of {} is not running"
+        since_ns = state.calendar.day_ns(launch.submit_time_ns)
+        yield _about(job.key, "launch/{}/not-started", text, launch_id=launch.id, since_ns=since_ns)
+    elif row.runs and (run := row.runs[0]).outcome == "skipped":
+        text = f"a launch of {{}} was skipped: {run.reason}"
+        yield _about(job.key, "launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
+    if overdue_launch(state, job, Deadlines(now_ns)) is not None:
+        yield _about(
+            job.key, "launch/{}/overdue", "a launch of {} has been running for longer than its period"
+        )
+
+
+def _oom_kills(state: State) -> Iterator[Alert]:
+    for row in state.table("failures").values():
+        if last := next((each for each in row.failures if each.cause == "oom"), None):
+            limit = f", with a limit of {size(last.memory_limit_bytes)}" if last.memory_limit_bytes else ""
+            times = f" ({last.count} times so far)" if last.count > 1 else ""
+            yield _about(
+                *((row.namespace, row.job_id), "job/{}/oom", "a task of {} was OOM-killed"),
+                status="event",
+                event_ns=last.last_ns,
+                details=(f"task {last.task} on {last.node_name}{limit}{times}",),
+            )
+
+
+def of_apply_set(namespace: str, path: str, error: str) -> Alert:
+    """`path`: that of the set's record. The details quote it, so they are only for those who may read it."""
+    first, *rest = re.sub(r"://[^/\s]*@", "://", error).splitlines()
+    # the lines after the first mistake quote the files
+    cause = f"{first} {rest[0].strip()}" if first.endswith(":") and rest else first
+    return Alert(
+        id=f"deployment/{namespace}/{path}",
+        summary=f"`apply -watch` cannot apply the newest commit of the set {path.removeprefix(APPLY_RECORDS)}",
+        namespace=namespace,
+        details=(cause, f"See `encamp var get -namespace {namespace} {shlex.quote(path)}`."),
+    )

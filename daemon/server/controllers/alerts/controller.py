@@ -1,0 +1,227 @@
+"""The controller that follows the alerts, and queues messages about them.
+
+Theory: it polls, because conditions also begin and end with time alone, and so a burst of changes costs it nothing.
+Without a notifier it is idle, and the alerts are derived when somebody lists them.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from daemon.model.alert import UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.errors import EncampError
+from daemon.model.server import ServerHealth
+from daemon.model.variable import APPLY_RECORDS
+from daemon.server.cluster.member import MemberInfo
+from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts import cluster_conditions, conditions
+from daemon.server.controllers.alerts.messages import compose
+from daemon.server.controllers.alerts.rules import Grouping, Tracker, silenced_until
+from daemon.server.controllers.alerts.survey import Examine, Survey
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.disruptions.waits import Waits
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.controllers.ingress.status import Status as RouteStatus
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.changes import Changes
+from daemon.state.commands import AlertsReport, LeaderAlive
+from gossip import Status
+from plugins.loops import keep_running
+
+INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
+
+
+class AlertController(Controller):
+    """Decides what is sent; `Deliveries` sends it."""
+
+    topics = ("alerts",)
+    log = logging.getLogger("encamp.alerts")
+    failure = "queueing a notification failed and will be retried"
+
+    def __init__(
+        self,
+        context: ServerContext,
+        members: Callable[[], Sequence[ServerHealth]],
+        pool: Callable[[], Sequence[MemberInfo]],
+        examine: Examine,
+        routes: RouteController,
+        waits: Waits,
+        encrypter: Encrypter,
+    ) -> None:
+        super().__init__(context)
+        self._members = members
+        self._pool = pool
+        self._examine = examine
+        self._routes = routes
+        self._waits = waits
+        self._encrypter = encrypter
+        self._is_new = True
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget all examinations, and the timers that are not stored."""
+        uptime = self._context.state.table("uptime").get("")
+        self._tracker = Tracker(uptime.pending if uptime is not None else None)
+        self._groupings: dict[str, Grouping] = {}
+        #: a rule has failed in the last pass, so the absence of an alert says nothing.
+        self._is_incomplete = False
+        self._survey = Survey(self._context, self._members, self._examine)
+        #: the alerts about the sets of `apply`, and the index of the variables that they come from.
+        self._of_sets: tuple[int, list[Alert]] = 0, []
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for the first notifier."""
+        if not self._groupings and changes.keys_of("notifiers"):
+            self.wake()
+
+    async def run(self) -> None:
+        """A fault in a rule must not end the server."""
+        await keep_running("alerts", super().run)
+
+    async def current(self) -> list[Alert]:
+        """The conditions that hold now."""
+        await self._survey.refresh()
+        found = {
+            each.id: each
+            for each in self._derive(await self._context.health_of_jobs())
+            if each.status == "firing"
+        }
+        spans, day_ns = self._tracker.spans, self._context.clock.wall_ns()
+        silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
+        return [
+            replace(
+                each,
+                since_ns=spans[id_].alert.since_ns if id_ in spans else each.since_ns,
+                silenced_until_ns=silenced_until(silences, each),
+            )
+            for id_, each in found.items()
+        ]
+
+    async def reconcile(self) -> float | None:
+        """Queue a message for each notifier whose news is complete."""
+        state, clock = self._context.state, self._context.clock
+        if not state.table("notifiers") or state.volumes.writer.is_rehearsal:
+            self._tracker, self._groupings = Tracker(), {}
+            return None
+        await self._show_alive()
+        await self._survey.refresh()
+        began_s = clock.mono_s()
+        healths = await self._context.health_of_jobs()
+
+        def is_undecided(alert: Alert) -> bool:
+            if self._is_incomplete:
+                return True
+            # requests cannot fail where none gets through
+            if alert.kind == "route" and f"{alert.id.rpartition('/')[0]}/unavailable" in self._tracker.alerts:
+                return True
+            # the error that shows the cause is forgotten sooner than the failure itself
+            if (
+                alert.id.endswith("/unreachable")
+                and f"{alert.id.rpartition('/')[0]}/errors" in self._tracker.alerts
+            ):
+                return True
+            if not alert.job_id:
+                return self._survey.is_undecided(alert)
+            found = healths.get((alert.namespace, alert.job_id))
+            return found is not None and found.is_undecided
+
+        reported = list(state.table("reported").values())
+        self._tracker.update(self._derive(healths), reported, is_undecided, clock.now_ns(), clock.wall_ns())
+        for (namespace, job_id), health in healths.items():
+            if health.down_groups:
+                self._tracker.note_down_groups(f"job/{namespace}/{job_id}", health.down_groups)
+        notifiers = list(state.table("notifiers").values())
+        self._groupings = {each.name: self._groupings.get(each.name, Grouping()) for each in notifiers}
+        said: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}
+        for row in reported:
+            said[row.notifier][row.alert.id] = row
+        commands = [self._report(each, said[each.name]) for each in notifiers]
+        # in a large cluster, it takes about 2% of the time
+        wait_s = min(_INTERVAL_MAX_S, max(INTERVAL_S, 50 * (clock.mono_s() - began_s)))
+        for command in commands:
+            if command.message or command.forgotten:
+                await self._context.propose(replace(command, time_ns=clock.now_ns()))
+            if command.message:
+                self._groupings[command.name] = Grouping(sent_ns=command.time_ns)
+        return wait_s
+
+    def _report(self, notifier: StoredNotifier, said: dict[str, Reported]) -> AlertsReport:
+        state, tracker, now_ns = self._context.state, self._tracker, self._tracker.now_ns
+        command = AlertsReport(
+            time_ns=now_ns, name=notifier.name, forgotten=tuple(tracker.obsolete(notifier, said))
+        )
+        news, is_more_coming = tracker.news(notifier, said, list(state.table("silences").values()))
+        ids = {each.alert.id for each in news}
+        firing = (each.alert for each in news if each.alert.status == "firing")
+        is_urgent = any(alert.critical and alert.kind == "job" for alert in firing)
+        if not self._groupings[notifier.name].is_complete(ids, is_more_coming, now_ns, is_urgent=is_urgent):
+            return command
+        message = compose(
+            state, [each.alert for each in news], self._context.ids.new(), now_ns, tracker.day_ns
+        )
+        brief = tuple(replace(each, alert=replace(each.alert, details=())) for each in news)
+        return replace(command, message=message, reported=brief)
+
+    def _derive(self, healths: conditions.Healths) -> Iterator[Alert]:
+        """Of two alerts with the same id, the later one counts."""
+        state, clock = self._context.state, self._context.clock
+        now_ns = clock.now_ns()
+        # a removed server goes on gossiping until it is uninstalled
+        removed = {row.server_id for row in state.table("removed_nodes").values()}
+        pool = [each for each in self._pool() if each.record.id not in removed]
+        alive = {each.record.name for each in pool if each.status is Status.ALIVE}
+        dead = {each.record.name for each in pool if each.status is Status.FAILED} - alive
+        members = self._members()
+        if dead or any(each.status == "failed" for each in members):
+            # its node may have found another way to the leader
+            alive |= {node.name for node in state.nodes() if not node.lost and node.restart is None}
+        sources: tuple[Callable[[], Iterable[Alert]], ...] = (
+            self._survey.alerts,
+            lambda: RouteStatus(state, self._routes, clock.wall_ns()).alerts(healths),
+            lambda: cluster_conditions.of_servers(members, alive, dead),
+            lambda: cluster_conditions.of_quorum(state),
+            lambda: cluster_conditions.of_nodes(state, now_ns),
+            lambda: cluster_conditions.of_volumes(state, now_ns),
+            lambda: cluster_conditions.of_notifiers(state),
+            lambda: conditions.of_waits(state, self._waits, now_ns),
+            lambda: conditions.of_jobs(state, healths, now_ns),
+            self._failing_sets,
+        )
+        was_incomplete, self._is_incomplete = self._is_incomplete, False
+        for source in sources:
+            try:
+                yield from source()
+            except Exception as error:  # a fault in one rule must not silence the others
+                if not was_incomplete:
+                    self.log.exception("internal error in a rule for alerts")
+                self._is_incomplete = True
+                yield cluster_conditions.of_broken_rule(error)
+
+    async def _show_alive(self) -> None:
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        row = state.table("uptime").get("")
+        is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
+        if is_due and state.feature_level >= LeaderAlive.since:
+            day_ns = self._context.clock.wall_ns()
+            await self._context.propose(
+                LeaderAlive(
+                    time_ns=now_ns, day_ns=day_ns, is_first=self._is_new, pending=self._tracker.pending
+                )
+            )
+            self._is_new = False
+
+    def _failing_sets(self) -> list[Alert]:
+        state = self._context.state
+        if (index := state.table_index("variables")) != self._of_sets[0]:
+            found = []
+            for sealed in state.variables.below(APPLY_RECORDS):
+                # a record that cannot be decrypted must not keep the other alerts back
+                with suppress(EncampError):
+                    if error := self._encrypter.open(sealed).items.get("error", "").strip():
+                        found.append(conditions.of_apply_set(sealed.namespace, sealed.path, error))
+            self._of_sets = index, found
+        return self._of_sets[1]

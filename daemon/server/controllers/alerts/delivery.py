@@ -1,0 +1,260 @@
+"""The controller that delivers queued messages, and calls heartbeat URLs.
+
+Theory: each notifier has its own tasks, so a receiver that hangs does not delay the others. A message leaves the queue
+only after its delivery or rejection. A failure is written to the log when it begins, and not for each retry.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
+from daemon.model.alert import UPTIME_NS, Alert, Message, Reported, StoredNotifier, check_secrets
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.scopes import DEFAULT
+from daemon.notify.outcome import PARTIAL, QUOTE, Outcome, is_final
+from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts.messages import payload
+from daemon.server.controllers.alerts.sender import Send
+from daemon.server.controllers.base import Controller
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.changes import Changes
+from daemon.state.commands import NotifierAttempt
+from plugins.loops import failing_loops
+
+log = logging.getLogger("encamp.alerts")
+
+HEARTBEAT_S = 60.0
+RETRY_S, RETRY_MAX_S = 5.0, 120.0
+_PROCESSES_MAX = 8
+#: a leader that was suspended writes again within this time, or learns that it has been replaced.
+_CONFIRM_S = 15.0
+#: heartbeats stop when a message has been failing for this long.
+_STUCK_NS = 600 * NS_PER_S
+
+
+def _differ(problem: str, recorded: str) -> bool:
+    """Ignores the receiver's own words, which may have a new request id each time."""
+    return problem.partition(QUOTE)[0] != recorded.partition(QUOTE)[0]
+
+
+def _is_due(record: Reported, row: StoredNotifier, message: Message) -> bool:
+    """Whether the record is from this message, or may be from a lost one."""
+    if record.time_ns == message.reported_ns:
+        return True
+    if message.reported_ns and (record.time_ns > message.reported_ns or not row.dropped):
+        return False
+    # repeating a condition is harmless, but an old event would reopen an incident that somebody has closed
+    return record.alert.status != "event" or record.alert.event_ns > row.delivered_ns
+
+
+class Deliveries(Controller):
+    """Idle without notifiers."""
+
+    topics = ("alerts",)
+
+    def __init__(
+        self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
+    ) -> None:
+        super().__init__(context)
+        self._encrypter = encrypter
+        self._send = send
+        self._ui_url = ui_url
+        self._slots = asyncio.Semaphore(_PROCESSES_MAX)
+        self._changed = Signal()
+        #: by name and modify index: a notifier that is applied again retries at once.
+        self._scopes: dict[tuple[str, int], Scope] = {}
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for notifiers and their queues."""
+        if changes.keys_of("notifiers"):
+            self.wake()
+
+    async def run(self) -> None:
+        """Also end the tasks of the notifiers."""
+        try:
+            await super().run()
+        finally:
+            for scope in list(self._scopes.values()):
+                await scope.close()
+
+    async def reconcile(self) -> None:
+        """Start and end the tasks of the notifiers."""
+        wanted = {(each.name, each.modify_index) for each in self._context.state.table("notifiers").values()}
+        if self._context.state.volumes.writer.is_rehearsal:
+            wanted.clear()
+        for key in sorted(self._scopes.keys() - wanted):
+            await self._scopes.pop(key).close()
+        for name, index in sorted(wanted - self._scopes.keys()):
+            scope = self._scopes[name, index] = Scope(f"notifier {name}")
+            scope.keep("notifications", partial(self._empty_queue, name))
+            scope.keep("notifier heartbeats", partial(self._keep_beating, name))
+        self._changed.notify()
+
+    async def _empty_queue(self, name: str) -> None:
+        while row := self._context.state.table("notifiers").get(name):
+            if row.queue:
+                await self._work_off(name, row.queue[0])
+            else:
+                await self._changed.wait_past(self._changed.value)
+
+    async def _work_off(self, name: str, message: Message) -> None:
+        """Try until the message has left the queue."""
+        retry_s = RETRY_S
+        # only in memory: a paging service ignores what a new leader repeats
+        paged: dict[str, str] = {}
+        while (row := self._context.state.table("notifiers").get(name)) and message in row.queue[:1]:
+            outcome = await self._attempt(row, message, unlisted=self._unlisted(row, message), paged=paged)
+            if outcome.problem.startswith(PARTIAL):
+                # a delivery and then a failure: servers of every version understand that
+                await self._record(name, message.id, "")
+            if is_final(outcome.problem):
+                await self._record(name, message.id, outcome.problem)
+                return
+            if len(outcome.paged) > len(paged):
+                paged = outcome.paged
+                retry_s = RETRY_S
+                if outcome.is_out_of_time and not outcome.retry_after_s:
+                    continue
+            if _differ(outcome.problem, row.error):
+                await self._record(name, message.id, outcome.problem)
+            await asyncio.sleep(max(retry_s, outcome.retry_after_s))
+            retry_s = min(RETRY_MAX_S, 2 * retry_s)
+
+    def _unlisted(self, row: StoredNotifier, message: Message) -> list[dict[str, Any]]:
+        """For a paging service: the alerts for which this message has no room, and those of lost messages."""
+        if not row.dropped and len(message.alerts) == sum(message.counts.values()):
+            return []
+        listed = {each.id for each in message.alerts}
+        records = (
+            each for each in self._context.state.table("reported").values() if each.notifier == row.name
+        )
+        due = (each.alert for each in records if _is_due(each, row, message))
+        alerts = tuple(each for each in due if each.id not in listed)
+        return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
+
+    async def _keep_beating(self, name: str) -> None:
+        """A heartbeat says that alerts can arrive, so it is left out while they cannot."""
+        clock = self._context.clock
+        began_ns = clock.now_ns()
+        has_warned = False
+        while row := self._context.state.table("notifiers").get(name):
+            next_s = clock.mono_s() + HEARTBEAT_S
+            if self._obstacle(began_ns):
+                await asyncio.sleep(_CONFIRM_S)
+            if obstacle := self._obstacle(began_ns):
+                has_warned = has_warned or await self._warn_past_queue(row, obstacle)
+            elif not (row.error and row.queue and clock.wall_ns() > row.queue[0].time_ns + _STUCK_NS):
+                has_warned = False
+                error = await self.beat(row)
+                if _differ(error, row.heartbeat_error):
+                    await self._record(name, "", error)
+            await asyncio.sleep(next_s - clock.mono_s())
+
+    def _obstacle(self, began_ns: int) -> str:
+        """Why no message gets into the queues, or ""."""
+        if error := failing_loops().get("alerts"):
+            return f"the leader keeps failing with {error}"
+        uptime = self._context.state.table("uptime").get("")
+        if (
+            uptime is not None
+            and self._context.clock.now_ns() > max(began_ns, uptime.alive_ns) + 2 * UPTIME_NS
+        ):
+            return "the leader cannot write to its log; its disk may be full"
+        return ""
+
+    async def _warn_past_queue(self, row: StoredNotifier, obstacle: str) -> bool:
+        """Returns whether that is done."""
+        day_ns = self._context.clock.wall_ns()
+        alert = Alert(
+            id="cluster/alerts",
+            summary=f"no alerts can be sent: {obstacle}",
+            status="event",
+            critical=True,
+            event_ns=day_ns,
+            details=("See `encamp cluster status` and `encamp alerts`.",),
+        )
+        message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
+        return not row.spec.wants(alert) or is_final(await self.deliver(row, message))
+
+    async def _record(self, name: str, message_id: str, error: str) -> None:
+        """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""
+        row = self._context.state.table("notifiers").get(name)
+        if row is None or row.spec.url_from:
+            # whoever may write that variable must not read the responses of any URL that the server can reach
+            error = error.partition(QUOTE)[0]
+        if error:
+            log.warning("notifier %s is failing: %s", name, error)
+        while True:
+            now_ns = self._context.clock.now_ns()
+            try:
+                await self._context.propose(
+                    NotifierAttempt(time_ns=now_ns, name=name, message_id=message_id, error=error)
+                )
+                return
+            except EncampError as refusal:
+                log.debug("cannot record an attempt of notifier %s: %s", name, refusal)
+                await asyncio.sleep(RETRY_S)
+
+    async def deliver(self, row: StoredNotifier, message: Message) -> str:
+        """Send one message past the queue. Returns why that has failed, or ""."""
+        self._context.state.volumes.writer.require_real("notifies nobody")
+        return (await self._attempt(row, message)).problem
+
+    async def _attempt(self, row: StoredNotifier, message: Message, **more: object) -> Outcome:
+        try:
+            secrets = self.secrets(row)
+        except EncampError as error:
+            return Outcome(error.message)
+        body = self._payload(row, message)
+        return await self._run(url=secrets["url"], secret=secrets.get("secret", ""), payload=body, **more)
+
+    def _payload(self, row: StoredNotifier, message: Message) -> dict[str, Any]:
+        return payload(message, row, self._context.region, self._ui_url())
+
+    async def beat(self, row: StoredNotifier) -> str:
+        """Call the heartbeat URL, if there is one. This also notices a missing variable before a message needs it."""
+        try:
+            self._context.state.volumes.writer.require_real("notifies nobody")
+            url = self.secrets(row).get("heartbeat_url")
+        except EncampError as error:
+            return error.message
+        return f"heartbeat_url: {problem}" if url and (problem := await self.send(url=url)) else ""
+
+    async def send(self, **order: object) -> str:
+        """Run a helper process. Returns why it has failed, or ""."""
+        return (await self._run(**order)).problem
+
+    async def _run(self, **order: object) -> Outcome:
+        async with self._slots:
+            return await self._send(order)
+
+    def secrets(self, row: StoredNotifier) -> dict[str, str]:
+        """Raises: InvalidInput, Unavailable."""
+        if row.secret is None:
+            return self.variable(row.spec.url_from)
+        return dict(json.loads(self._encrypter.open_secret("notifiers", row.name, row.secret)))
+
+    def variable(self, path: str) -> dict[str, str]:
+        """The secrets that `url_from` names. Raises: InvalidInput, Unavailable."""
+        if (sealed := self._context.state.variables.get(DEFAULT, path.strip("/"))) is None:
+            # not quoted: it may be a URL by mistake
+            raise InvalidInput(
+                "the variable that url_from names does not exist; create it in the default namespace with "
+                "`encamp var put PATH url=...`"
+            )
+        items = {name: value.strip() for name, value in self._encrypter.open(sealed).items.items()}
+        try:
+            check_secrets(items, of_variable=True)
+        except InvalidInput as error:
+            raise InvalidInput(f"the variable {path!r}: {error.message}") from None
+        return items

@@ -1,0 +1,145 @@
+"""Asks the agents how they are, once a minute, and keeps the alerts that are too costly to derive in each pass."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from math import inf
+from typing import NamedTuple
+
+from daemon.api.diagnosis import Diagnosis
+from daemon.health.facts import Examined
+from daemon.model.alert import Alert
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import EncampError
+from daemon.model.server import ServerHealth
+from daemon.server.context import ServerContext
+from daemon.server.controllers.alerts import cluster_conditions
+from daemon.state.state import State
+
+log = logging.getLogger("encamp.alerts")
+
+#: (id, whether it is that of a server) -> what that agent says about itself.
+Examine = Callable[[str, bool], Awaitable[Diagnosis]]
+
+#: how often the servers and some of the nodes are examined, and how long they have to respond.
+_SURVEY_S, _SURVEYED_NODES, _EXAMINE_S = 60.0, 200, 3.0
+#: an agent is reported when it has missed so many examinations in a row.
+_MISSES_MAX = 3
+
+
+class _Agent(NamedTuple):
+    id: str
+    is_server: bool
+
+    @property
+    def node_id(self) -> str:
+        return "" if self.is_server else self.id
+
+
+def _reported_tokens(state: State) -> dict[str, int]:
+    """Those that an earlier leader has reported stay in use, although the server that knew this may be gone."""
+    alerts = (row.alert for row in state.table("reported").values())
+    since_ns = {alert.id: alert.since_ns for alert in alerts if alert.id.startswith("cluster/token/")}
+    accessors = (token.accessor_id for token in state.acl.tokens.values()) if since_ns else ()
+    return {each: since_ns[id_] for each in accessors if (id_ := f"cluster/token/{each[:8]}") in since_ns}
+
+
+class Survey:
+    """One for each leadership."""
+
+    def __init__(
+        self, context: ServerContext, members: Callable[[], Sequence[ServerHealth]], examine: Examine
+    ) -> None:
+        self._context = context
+        self._members = members
+        self._examine = examine
+        self._lock = asyncio.Lock()
+        self._due_s = -inf
+        self._asked_s: dict[_Agent, float] = {}
+        self._misses: Counter[_Agent] = Counter()
+        #: the alerts from the last response of each agent, and about its silence since.
+        self._of_agents: dict[_Agent, tuple[Alert, ...]] = {}
+        self._of_silence: dict[_Agent, tuple[Alert, ...]] = {}
+        #: by accessor: when a token that expires was last presented to any server.
+        self._token_use = _reported_tokens(context.state)
+        #: the names of the agents that have not responded to this leader yet.
+        self._unexamined: set[str] = set()
+        self._alerts: list[Alert] = []
+
+    def alerts(self) -> Iterator[Alert]:
+        yield from self._alerts
+        yield from cluster_conditions.of_tokens(
+            self._context.state, self._token_use, self._context.clock.wall_ns()
+        )
+
+    def is_undecided(self, alert: Alert) -> bool:
+        """Whether this leader lacks the facts that have led an earlier one to the alert."""
+        names = self._unexamined.intersection(alert.id.split("/"))
+        return any(alert.id in cluster_conditions.ids_of_agent(name) for name in names)
+
+    async def refresh(self) -> None:
+        """Examine the servers and the nodes whose turn it is, if that is due."""
+        state, clock = self._context.state, self._context.clock
+        async with self._lock:
+            if clock.mono_s() < self._due_s:
+                return
+            members = self._members()
+            names = {
+                _Agent(node.id, False): node.name
+                for node in state.nodes()
+                if not (node.lost and node.is_retired)
+            }
+            names |= {_Agent(member.id, True): member.name for member in members}
+            self._asked_s = {agent: self._asked_s.get(agent, -inf) for agent in names}
+            servers = [_Agent(member.id, True) for member in members if member.status != "failed"]
+            nodes = [
+                _Agent(node.id, False) for node in state.nodes() if not node.lost and node.restart is None
+            ]
+            chosen = (*servers, *heapq.nsmallest(_SURVEYED_NODES, nodes, key=self._asked_s.__getitem__))
+            await asyncio.gather(*(self._ask(agent, names[agent]) for agent in chosen))
+            for agent in self._misses.keys() - {*servers, *nodes}:
+                self._forget_silence(agent)
+            self._of_agents = {agent: found for agent, found in self._of_agents.items() if agent in names}
+            self._token_use = {
+                id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens
+            }
+            self._unexamined = {name for agent, name in names.items() if agent not in self._of_agents}
+            self._alerts = [
+                each for found in (*self._of_agents.values(), *self._of_silence.values()) for each in found
+            ]
+            self._alerts += cluster_conditions.of_schedules(state, clock.wall_ns())
+            self._due_s = clock.mono_s() + _SURVEY_S
+
+    async def _ask(self, agent: _Agent, name: str) -> None:
+        clock = self._context.clock
+        self._asked_s[agent] = clock.mono_s()
+        asked_ns = clock.wall_ns()
+        try:
+            async with asyncio.timeout(_EXAMINE_S):
+                said = await self._examine(agent.id, agent.is_server)
+        except TimeoutError:
+            self._misses[agent] += 1
+            if self._misses[agent] >= _MISSES_MAX:
+                why = f"it has not responded within {_EXAMINE_S:g} s"
+                self._of_silence[agent] = tuple(cluster_conditions.of_unresponsive(name, agent.node_id, why))
+            return
+        except EncampError as error:
+            # it may be of an older version; if it is down, that is an alert of its own
+            log.debug("cannot examine %s: %r", name, error)
+            return
+        self._forget_silence(agent)
+        # it has read its clock at some moment between the request and the response
+        ahead_ns = said.wall_ns - min(max(said.wall_ns, asked_ns), clock.wall_ns())
+        examined = Examined(name, agent.is_server, said, ahead_ns / NS_PER_S)
+        self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
+        if agent.is_server:
+            for accessor, used_ns in said.token_use.items():
+                self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
+
+    def _forget_silence(self, agent: _Agent) -> None:
+        self._misses.pop(agent, None)
+        self._of_silence.pop(agent, None)

@@ -1,0 +1,173 @@
+"""Keeps the loads that nodes report, and proposes the counts that the rules decide. Only those reach the log."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from daemon.model.budget import Budget
+from daemon.model.enums import Trigger
+from daemon.model.errors import EncampError
+from daemon.model.job import Job, TaskGroup
+from daemon.model.node import Node
+from daemon.model.policies import MINUTE
+from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.places import beyond_limits
+from daemon.state.changes import Changes
+from daemon.state.commands import JobScale
+from plugins.loops import keep_running
+
+if TYPE_CHECKING:
+    from daemon.server.controllers.autoscaling.rules import Decision, Scaler, Traffic
+
+#: with more nodes than this allows, each reports less often.
+_REPORTS_PER_S = 50
+#: jobs that are decided without a pause, and proposed together.
+_BATCH = 100
+#: an ingress node that has been lost for so long is taken to have no requests.
+_LOST_NS = 2 * MINUTE
+
+
+class Autoscaler(Controller):
+    """Idle while no job has a target."""
+
+    def __init__(self, context: ServerContext, routes: RouteController) -> None:
+        super().__init__(context)
+        self._routes = routes
+        #: by job and group: its scaler, and the last decision.
+        self._jobs: dict[tuple[str, str], dict[str, tuple[Scaler, Decision]]] = {}
+        #: by node: the loads of its allocations, and until when they count.
+        self._reports: dict[str, tuple[dict[str, AllocLoad], float]] = {}
+
+    def reset(self) -> None:
+        self._jobs = {job.key: {} for job in self._context.state.jobs() if job.has_targets and not job.stop}
+
+    def observe(self, changes: Changes) -> None:
+        for before, after in changes.jobs:
+            if before is not None and after is not None and before.version == after.version:
+                continue
+            if after is not None and after.has_targets and not after.stop:
+                if not self._jobs:
+                    self.wake()
+                self._jobs[after.key] = {}
+            elif before is not None:
+                self._jobs.pop(before.key, None)
+
+    def heard(self, node_id: str, loads: dict[str, AllocLoad]) -> float:
+        """Returns the seconds until the node's next report. One report may be lost."""
+        interval_s = max(LOAD_INTERVAL_S, len(self._reports) / _REPORTS_PER_S)
+        self._reports[node_id] = loads, self._context.clock.mono_s() + 2.5 * interval_s
+        return interval_s
+
+    def status(self, job: Job, group: str) -> str:
+        """The last decision in words; "" if there is none."""
+        found = self._jobs.get(job.key, {}).get(group)
+        return str(found[1]) if found else ""
+
+    async def run(self) -> None:
+        """A fault here must not end the server."""
+        await keep_running("autoscaling", super().run)
+
+    async def reconcile(self) -> float | None:
+        keys = list(self._jobs)
+        budgets: dict[str, Budget] = {}
+        for start in range(0, len(keys), _BATCH):
+            now_s, traffic = self._context.clock.mono_s(), self._traffic()
+            self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
+            commands = [
+                each
+                for key in keys[start : start + _BATCH]
+                for each in self._decide(key, traffic, budgets, now_s)
+            ]
+            await asyncio.gather(asyncio.sleep(0), *map(self._propose, commands))
+        return LOAD_INTERVAL_S if self._jobs else None
+
+    def _traffic(self) -> Traffic:
+        from daemon.server.controllers.autoscaling.rules import Traffic
+
+        nodes = [each for each in self._routes.nodes() if self._may_have_requests(each[0])]
+        rates, incomplete = (
+            defaultdict[str, float](float),
+            "" if nodes else "no ingress node reports requests",
+        )
+        for node, report in nodes:
+            if report is None or report.rates is None or not math.isfinite(sum(report.rates.values())):
+                incomplete = f"ingress node {node.name} does not report its requests"
+                continue
+            for route, rate in report.rates.items():
+                rates[route] += rate
+        return Traffic(rates, incomplete)
+
+    def _may_have_requests(self, node: Node) -> bool:
+        is_gone = node.lost and self._context.clock.now_ns() - node.status_updated_at_ns >= _LOST_NS
+        return self._routes.is_approved(node) and not is_gone
+
+    def _decide(
+        self, key: tuple[str, str], traffic: Traffic, budgets: dict[str, Budget], now_s: float
+    ) -> Iterator[JobScale]:
+        from daemon.server.controllers.autoscaling.rules import Scaler, facts_of, within_quota
+
+        state, known = self._context.state, self._jobs.get(key)
+        if known is None or (job := state.job(*key)) is None:
+            return
+        allocs = defaultdict(list)
+        for alloc in state.allocs_by_job(*key, brief=True):
+            # so a node can speak only for its own allocations
+            report = self._reports.get(alloc.node_id)
+            allocs[alloc.task_group].append((alloc, report[0].get(alloc.id) if report else None))
+        for group in job.task_groups:
+            if group.target is None:
+                continue
+            scaler = known[group.name][0] if group.name in known else Scaler()
+            decision = scaler.decide(group, facts_of(state, job, group, allocs[group.name], traffic), now_s)
+            space = state.scopes.namespace(job.namespace) if decision.count > group.count else None
+            if space is not None and (limits := beyond_limits(state, job, space, is_stored=True)):
+                decision = replace(
+                    decision, count=group.count, held=f"its namespace no longer allows the job: {limits[0]}"
+                )
+            decision = within_quota(state, job, group, decision, budgets)
+            known[group.name] = scaler, decision
+            if decision.count != group.count or self._is_newly_held(job, group, decision):
+                yield self._command(job, group, decision)
+
+    def _is_newly_held(self, job: Job, group: TaskGroup, decision: Decision) -> bool:
+        """A group that cannot grow gets one event about it, which outlasts the load."""
+        if decision.needed <= decision.count:
+            return False
+        row = self._context.state.scaling(*job.key)
+        events = row.groups.get(group.name) if row else None
+        return not events or events[0].data.get("held") != decision.held
+
+    def _command(self, job: Job, group: TaskGroup, decision: Decision) -> JobScale:
+        is_change = decision.count != group.count
+        return JobScale(
+            time_ns=self._context.clock.now_ns(),
+            namespace=job.namespace,
+            job_id=job.id,
+            group=group.name,
+            count=decision.count if is_change else None,
+            message=f"autoscaling: {decision}",
+            data={
+                "needed": decision.needed,
+                "held": decision.held,
+                **{each.name: each.average for each in decision.metrics},
+            },
+            enforce_index=job.job_modify_index,
+            is_automatic=True,
+            evaluation=self._context.evaluation(job, Trigger.JOB_SCALING) if is_change else None,
+        )
+
+    async def _propose(self, command: JobScale) -> None:
+        try:
+            self._context.admit("the change of count", False)
+            await self._context.propose(command)
+        except EncampError as error:
+            self.log.info("autoscaling of job %s will be retried: %s", command.job_id, error)

@@ -1,0 +1,155 @@
+"""The controller of CSI volumes: stores what `rules.py` derives, and every other change of their records.
+
+Theory: the leader makes no call itself. It assigns a call in the records; the node with the plugin's controller sees
+the assignment, makes the call and reports its result. So a call survives a change of leader, and a plugin that hangs
+holds up only its own volumes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from functools import cache, partial
+
+from daemon.model.base import NS_PER_S
+from daemon.model.csi import CSIVolume, VolumeKey, VolumeRecords, requests_of
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, NotFound
+from daemon.model.evaluation import Evaluation
+from daemon.model.volume import READY
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.csi import rules
+from daemon.state.changes import Changes
+from daemon.state.commands.csi import CSIUpdate
+
+Change = Callable[[VolumeRecords], VolumeRecords | None]
+
+
+class CSIController(Controller):
+    """Releases and grants claims, and assigns the calls of controllers."""
+
+    topics = ("allocs", "csi", "nodes")
+    log = logging.getLogger("encamp.csi")
+    failure = "updating a CSI volume failed and will be retried"
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        self._due: set[VolumeKey] = set()
+        #: volumes that wait for something -> when time alone lets them go on.
+        self._waiting: dict[VolumeKey, int | None] = {}
+        #: two changes that are derived from the same records would conflict.
+        self._writing = asyncio.Lock()
+
+    def reset(self) -> None:
+        """Look at every volume."""
+        self._due, self._waiting = {each.key for each in self._context.state.volumes.csi.all()}, {}
+
+    def observe(self, changes: Changes) -> None:
+        """Note the volumes whose records, allocations or nodes have changed."""
+        csi = self._context.state.volumes.csi
+        if not csi:
+            return
+        for key in changes.keys_of("csi_volumes"):
+            namespace, _, id_ = key.partition("/")
+            self._due.add((namespace, id_))
+        for before, after in changes.allocs:
+            if before is not None and (after is None or after.client_terminal):
+                ids = before.allocated_resources.shared.csi_volumes
+                self._due.update((before.namespace, each) for each in ids)
+        for node in (each for pair in changes.nodes for each in pair if each is not None):
+            self._due.update(each.key for each in csi.attachments_on(node.id))
+            if node.csi_plugins or csi.calls_of(node.id):
+                self._due.update(self._waiting)
+        if self._due:
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        """Take the next step of the volumes that are due."""
+        state, now_ns = self._context.state, self._context.clock.now_ns
+        self._due.update(
+            key for key, at_ns in self._waiting.items() if at_ns is not None and at_ns <= now_ns()
+        )
+        for key in sorted(self._due):
+            self._due.discard(key)
+            self._waiting.pop(key, None)
+            try:
+                await self.change(key, self._advance, if_changed=True)
+            except (NotFound, Conflict):
+                continue  # the entry that came between has made it due again
+            except BaseException:
+                self._due.add(key)
+                raise
+        times = [each for each in self._waiting.values() if each is not None]
+        return max(0.001, (min(times) - now_ns()) / NS_PER_S) if times and state.volumes.csi else None
+
+    def _advance(self, records: VolumeRecords) -> VolumeRecords:
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        controllers = cache(partial(self._controllers, records.volume.plugin_id))
+        after = rules.advance(state, records, controllers, now_ns)
+        if not rules.is_settled(after):
+            self._waiting[records.volume.key] = rules.next_due_ns(state, after, now_ns)
+        return after
+
+    def _controllers(self, plugin_id: str) -> list[str]:
+        instances = self._context.state.volumes.csi.instances(plugin_id)
+        return [node.id for node, info in instances if info.is_controller and info.healthy]
+
+    async def change(
+        self, key: VolumeKey, change: Change, *, new: CSIVolume | None = None, if_changed: bool = False
+    ) -> int:
+        """Store what `change` makes of a volume's records, or `new` if there are none. Returns the index.
+
+        A user's write is stored even if it changes nothing, so that a late copy of it is recognised.
+        Raises: NotFound; Conflict, when a plan has claimed the volume meanwhile; what `change` raises.
+        """
+        context = self._context
+        async with self._writing:
+            before = context.state.volumes.csi.records(key)
+            if before is not None:
+                after = change(before)
+            elif new is not None:
+                before = after = VolumeRecords(new, {})
+            else:
+                raise NotFound(f"volume not found: {key[1]!r}; `encamp volume status` lists the volumes")
+            if if_changed and after == before:
+                return context.state.index
+            return (await context.propose(self._command(before, after))).index
+
+    def _command(self, before: VolumeRecords, after: VolumeRecords | None) -> CSIUpdate:
+        old, now_ns = before.attachments, self._context.clock.now_ns()
+        if after is None:
+            return CSIUpdate(time_ns=now_ns, volume=before.volume, is_removed=True, makes_room=True)
+        volume, rows = after.volume, after.attachments
+        is_new = not volume.modify_index
+        makes_room = volume.state == READY and (
+            is_new
+            or (volume.state, volume.access_modes) != (before.volume.state, before.volume.access_modes)
+            or len(rows) < len(old)
+            or _living(after) < _living(before)
+        )
+        return CSIUpdate(
+            time_ns=now_ns,
+            volume=volume,
+            sets_secret=is_new or volume.secret != before.volume.secret,
+            attachments=tuple(row for node_id, row in rows.items() if row != old.get(node_id)),
+            detached=tuple(node_id for node_id in old if node_id not in rows),
+            call=after.call,
+            makes_room=makes_room,
+            evaluations=self._for_system_jobs(volume) if makes_room else (),
+        )
+
+    def _for_system_jobs(self, volume: CSIVolume) -> tuple[Evaluation, ...]:
+        """System jobs have no blocked evaluation that waits for a volume."""
+        return tuple(
+            self._context.evaluation(job, Trigger.QUEUED_ALLOCS)
+            for job in self._context.state.system_jobs()
+            if not job.stop
+            and job.namespace == volume.namespace
+            and any(volume.id in requests_of(group, 0) for group in job.task_groups)
+        )
+
+
+def _living(records: VolumeRecords) -> int:
+    return sum(not each.is_over for row in records.attachments.values() for each in row.claims)

@@ -1,0 +1,122 @@
+"""The controller of `depends_on`: evaluates a job again when a group of it no longer has to wait.
+
+Theory: a job whose groups wait has a blocked evaluation that names them (`Evaluation.awaited`), so a new leader finds
+them in the state. The controller also pauses and restarts the progress deadlines of these groups, and fails a
+deployment when a dependency has timed out.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from daemon.dependencies.gates import Gates, gives_up
+from daemon.model.base import NS_PER_S
+from daemon.model.deployment import DeploymentChange
+from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
+from daemon.model.job import Job
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.state.changes import Changes
+from daemon.state.commands import DeploymentStatusUpdate, DeploymentWait, EvalsUpsert
+
+JobKey = tuple[str, str]
+#: the longest time between two checks of a job that waits. Some causes, such as a node's status, name no job.
+RESYNC_S = 10.0
+
+
+class DependencyController(Controller):
+    """Follows the jobs that wait."""
+
+    log = logging.getLogger("encamp.dependencies")
+    failure = "checking the dependencies of jobs failed and will be retried"
+    pause_s = 0.01
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        #: job that waits -> when it is checked at the latest, by the cluster's time; 0: now.
+        self._due: dict[JobKey, int] = {}
+        #: job -> the jobs that wait for it. Entries are dropped when they are used, and each check adds them again.
+        self._waiters: dict[JobKey, set[JobKey]] = {}
+
+    def reset(self) -> None:
+        """Check every job that has dependencies."""
+        self._waiters.clear()
+        self._due = {job.key: 0 for job in self._context.state.jobs() if job.has_dependencies}
+
+    def observe(self, changes: Changes) -> None:
+        """Note the jobs that begin to wait, and those whose dependencies have changed."""
+        due = {
+            (each.namespace, each.job_id) for _, each in changes.evals if each is not None and each.awaited
+        }
+        if self._waiters:
+            pairs = (*changes.allocs, *changes.evals, *changes.deployments)
+            rows = [after or before for before, after in pairs]
+            rows += [each for pair in changes.pairs_of("services") for row in pair if row for each in row[:1]]
+            changed = {(row.namespace, row.job_id) for row in rows if row is not None}
+            changed |= {job.key for pair in changes.jobs for job in pair if job is not None}
+            due.update(*(self._waiters.pop(key, ()) for key in changed))
+        if due:
+            self._due.update(dict.fromkeys(due, 0))
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        """Check the jobs that are due."""
+        clock = self._context.clock
+        for key in sorted(key for key, at_ns in self._due.items() if at_ns <= clock.now_ns()):
+            # before the check, during which a change may make it due again
+            self._due[key] = clock.now_ns() + int(RESYNC_S * NS_PER_S)
+            job = self._context.state.job(*key)
+            try:
+                if (job is None or not await self._check(job)) and self._due[key]:
+                    del self._due[key]
+            except BaseException:
+                self._due[key] = 0
+                raise
+        if not self._due:
+            self._waiters.clear()
+            return None
+        return max(0, min(self._due.values()) - clock.now_ns()) / NS_PER_S
+
+    async def _check(self, job: Job) -> bool:
+        """Returns whether the job still waits."""
+        context, state, now_ns = self._context, self._context.state, self._context.clock.now_ns()
+        evals = list(state.evals_by_job(*job.key))
+        blocked = [each for each in evals if each.status == EvalStatus.BLOCKED and each.awaited]
+        awaited = max(blocked, key=lambda each: each.modify_index).awaited if blocked else {}
+        gates = Gates(state, job.namespace, now_ns)
+        found = {group.name: gates.of(job, group) for group in job.task_groups if group.name in awaited}
+        waiting = {name: gate for name, gate in found.items() if gate is not None and not gives_up(job, gate)}
+        if awaited:
+            named = {each.job for group in job.task_groups for each in job.dependencies(group) if each.job}
+            for job_id in {job.id, *named}:
+                self._waiters.setdefault((job.namespace, job_id), set()).add(job.key)
+        deadlines = [gate.deadline_ns for gate in waiting.values() if gate.deadline_ns]
+        self._due[job.key] = min([self._due[job.key], *deadlines])
+
+        deployment = state.latest_deployment(*job.key)
+        if deployment is not None and deployment.active and deployment.job_version == job.version:
+            paused = tuple(sorted(waiting.keys() & deployment.task_groups.keys()))
+            if late := [name for name in paused if waiting[name].has_timed_out]:
+                description = f"group {late[0]!r}: {'; '.join(waiting[late[0]].chain)}"
+                change = DeploymentChange(
+                    deployment_id=deployment.id,
+                    status=DeploymentStatus.FAILED,
+                    status_description=description,
+                )
+                evaluation = context.evaluation(job, Trigger.DEPLOYMENT_WATCHER, deployment_id=deployment.id)
+                revert = deployment.task_groups[late[0]].auto_revert
+                await context.propose(
+                    DeploymentStatusUpdate(
+                        time_ns=now_ns, change=change, revert=revert, evaluation=evaluation
+                    )
+                )
+                return True
+            if paused != tuple(sorted(name for name, each in deployment.task_groups.items() if each.waiting)):
+                await context.propose(
+                    DeploymentWait(time_ns=now_ns, deployment_id=deployment.id, groups=paused)
+                )
+        is_queued = any(each.status == EvalStatus.PENDING and not each.wait_until_ns for each in evals)
+        if waiting.keys() != awaited.keys() and not is_queued:
+            evaluation = context.evaluation(job, Trigger.QUEUED_ALLOCS)
+            await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=(evaluation,)))
+        return bool(awaited)

@@ -1,0 +1,323 @@
+"""The controller of deployments: checks all active ones, and does what `rules.py` decides.
+
+Theory: a deployment is checked soon after a change that may need an action, within TICK_S after a deadline, and every
+RESYNC_S in any case. So a missed change costs only time. A new leader needs nothing that the old one remembered: the
+state says whether allocations have become healthy since the job's last evaluation for that reason.
+
+The evaluations of one check share one log entry, and so do its replacements. An evaluation for newly healthy
+allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import logging
+from collections.abc import Iterable, Iterator
+
+from daemon.model.alloc import Allocation, DesiredTransition
+from daemon.model.deployment import Deployment, DeploymentChange
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
+from daemon.model.errors import EncampError
+from daemon.model.evaluation import Evaluation
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.deployments.rules import (
+    Fail,
+    Promote,
+    Replace,
+    hanging_canary,
+    is_due,
+    judge,
+    may_act,
+    needs_allocs,
+    next_deadline_ns,
+    with_successors_deadlines,
+)
+from daemon.state.allocs.task_packing import mentions_restart
+from daemon.state.changes import Changes
+from daemon.state.commands import (
+    AllocTransition,
+    Command,
+    DeploymentPromote,
+    DeploymentStatusUpdate,
+    EvalsUpsert,
+)
+from daemon.state.job_versions import newest_stable
+
+log = logging.getLogger("encamp.deployments")
+
+#: time between two checks of the deadlines, and longest time between two checks of all deployments.
+TICK_S = 1.0
+RESYNC_S = 15.0
+#: deployments to check before other tasks of the event loop run.
+AT_ONCE = 16
+#: how long newly healthy allocations are collected before their evaluation.
+EVAL_DELAY_S = 0.2
+#: shortest time between two such evaluations of a deployment.
+EVAL_GAP_S = 1.0
+
+
+class DeploymentController(Controller):
+    """Fails and promotes deployments, and asks for their evaluations."""
+
+    topics = ("allocs", "deployments")
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        #: deployments to check before the next tick.
+        self._soon: set[str] = set()
+        #: deployments with a failing allocation: their allocations are checked.
+        self._failed: set[str] = set()
+        #: deployments of an earlier leader whose allocations this one has not looked at yet.
+        self._inherited: set[str] = set()
+        #: deployment -> its modify_index when its allocations gave no reason to act.
+        self._seen: dict[str, int] = {}
+        #: deployment -> (log index of the progress, monotonic time at which it is evaluated).
+        self._progress: dict[str, tuple[int, float]] = {}
+        self._evaluated_at: dict[str, float] = {}
+        #: (deadline, deployment), one for each that has a deadline; by then the deadline may have moved.
+        self._deadlines: list[tuple[int, str]] = []
+        self._timed: set[str] = set()
+        self._next_tick_s = self._next_resync_s = context.clock.mono_s()
+
+    def observe(self, changes: Changes) -> None:
+        """Note which deployments must be checked."""
+        for before, after in changes.deployments:
+            if after is None or not after.active:
+                self._forget((before or after).id)  # type: ignore[union-attr]
+                continue
+            if before is not None and _healthy(after) > _healthy(before):
+                self._note_progress(after.id, changes.index)
+            self._watch_deadline(after)
+            if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
+                self._check_soon(after.id)
+        for _, alloc in changes.allocs:
+            if alloc is not None and alloc.deployment_id and _is_failing(alloc):
+                row = self._context.state.deployment(alloc.deployment_id)
+                if row is not None and row.active:
+                    self._failed.add(row.id)
+                    self._check_soon(row.id)
+
+    def reset(self) -> None:
+        """Start without knowledge: every deployment may have made progress, and failed allocations."""
+        for row in self._context.state.active_deployments():
+            self._inherited.add(row.id)
+            self._watch_deadline(row)
+            self._soon.add(row.id)
+
+    def _take_over(self, row: Deployment) -> None:
+        """Note the failures and the progress on which the earlier leader may not have acted."""
+        self._inherited.remove(row.id)
+        state, key, failed = self._context.state, (row.namespace, row.job_id), ClientStatus.FAILED
+        progress = 0
+        for status, health, task_states, index in state.alloc_reports(key):
+            if health is not None and health.healthy:
+                progress = max(progress, index)
+            elif mentions_restart(task_states):
+                self._failed.add(row.id)
+            if status is failed:
+                self._failed.add(row.id)
+        if _healthy(row) and not any(
+            each.triggered_by == Trigger.DEPLOYMENT_WATCHER
+            and each.deployment_id == row.id
+            and each.status == EvalStatus.COMPLETE
+            and each.create_index > (progress or row.modify_index)
+            for each in state.evals_by_job(*key)
+        ):
+            self._note_progress(row.id, row.modify_index)
+
+    def _watch_deadline(self, row: Deployment) -> None:
+        """Remember when to check its deadlines."""
+        if row.id not in self._timed and (by_ns := next_deadline_ns(row)):
+            self._timed.add(row.id)
+            heapq.heappush(self._deadlines, (by_ns, row.id))
+
+    def _expired(self, now_ns: int) -> Iterator[Deployment]:
+        """Deployments with a deadline that has passed since the last call."""
+        while self._deadlines and self._deadlines[0][0] <= now_ns:
+            _, deployment_id = heapq.heappop(self._deadlines)
+            self._timed.discard(deployment_id)
+            row = self._context.state.deployment(deployment_id)
+            if row is None or not row.active:
+                continue
+            row = self._with_handovers(row)
+            if is_due(row, now_ns):
+                yield row
+            else:
+                self._watch_deadline(row)
+
+    def _with_handovers(self, row: Deployment) -> Deployment:
+        if len(row.task_groups) == 1:
+            return row
+        state = self._context.state
+        job = state.job_version(row.namespace, row.job_id, row.job_version)
+        stable = newest_stable(state.job_versions(row.namespace, row.job_id))
+        if job is None or stable is None or not is_due(row, self._context.clock.now_ns()):
+            return row
+        return with_successors_deadlines(row, stable, job)
+
+    def _note_progress(self, deployment_id: str, index: int) -> None:
+        now = self._context.clock.mono_s()
+        known = self._progress.get(deployment_id)
+        last = self._evaluated_at.get(deployment_id, now - EVAL_GAP_S)
+        at = known[1] if known is not None else max(now + EVAL_DELAY_S, last + EVAL_GAP_S)
+        self._progress[deployment_id] = (index, at)
+        self.wake()
+
+    def _check_soon(self, deployment_id: str) -> None:
+        self._soon.add(deployment_id)
+        self.wake()
+
+    def _forget(self, deployment_id: str) -> None:
+        self._soon.discard(deployment_id)
+        self._inherited.discard(deployment_id)
+        self._failed.discard(deployment_id)
+        self._progress.pop(deployment_id, None)
+        self._evaluated_at.pop(deployment_id, None)
+        self._seen.pop(deployment_id, None)
+
+    async def reconcile(self) -> float:
+        """Check the deployments that are due, and evaluate those with newly healthy allocations."""
+        state, mono_s = self._context.state, self._context.clock.mono_s
+        found = [state.deployment(deployment_id) for deployment_id in sorted(self._soon)]
+        rows = [row for row in found if row is not None and row.active]
+        if mono_s() >= self._next_resync_s:
+            rows = state.active_deployments()
+            self._next_tick_s, self._next_resync_s = mono_s() + TICK_S, mono_s() + RESYNC_S
+        elif mono_s() >= self._next_tick_s:
+            late = self._expired(self._context.clock.now_ns())
+            rows += [row for row in late if row.id not in self._soon]
+            self._next_tick_s = mono_s() + TICK_S
+        self._soon.clear()
+        await self._check(rows)
+        await self._evaluate_progress()
+        due = min([self._next_tick_s, *(at for _, at in self._progress.values())])
+        return max(0.01, due - mono_s())
+
+    async def _check(self, rows: list[Deployment]) -> None:
+        """Judge each of them. All replacements go into one entry."""
+        again: dict[str, DesiredTransition] = {}
+        asking: list[str] = []
+        evaluations: list[Evaluation] = []
+        for count, row in enumerate(rows, 1):
+            if count % AT_ONCE == 0:
+                await asyncio.sleep(0)
+            current = self._context.state.deployment(row.id)
+            if current is None or not current.active:
+                continue
+            if current.id in self._inherited:
+                self._take_over(current)
+            match self._judge(self._with_handovers(current)):
+                case Fail(description, revert):
+                    await self._fail(current, description, revert)
+                case Promote():
+                    await self._propose(
+                        current.id,
+                        DeploymentPromote(
+                            time_ns=self._context.clock.now_ns(),
+                            deployment_id=current.id,
+                            evaluation=self._context.deployment_evaluation(current),
+                        ),
+                        [current.id],
+                    )
+                case Replace(alloc_ids):
+                    asking.append(current.id)
+                    again.update(dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)))
+                    evaluations.extend(filter(None, (self._context.deployment_evaluation(current),)))
+                case None:
+                    pass
+        if again:
+            command = AllocTransition(
+                time_ns=self._context.clock.now_ns(), transitions=again, evaluations=tuple(evaluations)
+            )
+            await self._propose(f"{len(again)} allocations", command, asking)
+
+    def _judge(self, row: Deployment) -> Fail | Promote | Replace | None:
+        state = self._context.state
+        allocs = []
+        seen = self._seen.get(row.id) == row.modify_index and row.id not in self._failed
+        # at the deadline they say why there was no progress
+        is_late = row.status == DeploymentStatus.RUNNING and is_due(row, self._context.clock.now_ns())
+        is_late = is_late and any(group.unhealthy_allocs for group in row.task_groups.values())
+        if row.id in self._failed or is_late or (needs_allocs(row) and not seen):
+            mine = state.allocs_by_job(row.namespace, row.job_id)
+            allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
+        job = state.job_version(row.namespace, row.job_id, row.job_version)
+        effect = judge(row, job, allocs, self._context.clock.now_ns())
+        if isinstance(effect, Promote):
+            return hanging_canary(row, state.hanging_allocs) or effect
+        if effect is None:
+            self._failed.discard(row.id)
+            self._seen[row.id] = row.modify_index
+        return effect
+
+    async def _fail(self, row: Deployment, description: str, revert: bool) -> None:
+        change = DeploymentChange(
+            deployment_id=row.id, status=DeploymentStatus.FAILED, status_description=description
+        )
+        log.warning("deployment %s of job %s/%s fails: %s", row.id, row.namespace, row.job_id, description)
+        command = DeploymentStatusUpdate(
+            time_ns=self._context.clock.now_ns(),
+            change=change,
+            revert=revert,
+            evaluation=self._context.deployment_evaluation(row),
+        )
+        await self._propose(row.id, command, [row.id])
+
+    async def _evaluate_progress(self) -> None:
+        """Evaluate the jobs whose allocations became healthy a moment ago."""
+        now = self._context.clock.mono_s()
+        due = [(id_, index) for id_, (index, at) in sorted(self._progress.items()) if at <= now]
+        evaluations: list[Evaluation] = []
+        for deployment_id, index in due:
+            row = self._context.state.deployment(deployment_id)
+            evaluation = self._context.deployment_evaluation(row) if row is not None and row.active else None
+            if row is None or evaluation is None or self._is_asked_for(row, index, evaluation.create_time_ns):
+                self._progress.pop(deployment_id, None)
+                continue
+            evaluations.append(evaluation)
+        if not evaluations:
+            return
+        if not await self._propose(
+            f"{len(evaluations)} evaluations",
+            EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=tuple(evaluations)),
+        ):
+            self._progress.update({id_: (index, now + EVAL_GAP_S) for id_, index in due})
+            return
+        for deployment_id, index in due:
+            if self._progress.get(deployment_id, (index, 0.0))[0] == index:
+                self._progress.pop(deployment_id, None)
+            self._evaluated_at[deployment_id] = now
+
+    def _is_asked_for(self, row: Deployment, index: int, now_ns: int) -> bool:
+        """True when a waiting evaluation will see the progress anyway."""
+        return any(
+            evaluation.status == EvalStatus.PENDING
+            and evaluation.create_index > index
+            and evaluation.wait_until_ns <= now_ns
+            for evaluation in self._context.state.evals_by_job(row.namespace, row.job_id)
+        )
+
+    async def _propose(self, what: str, command: Command, deployments: Iterable[str] = ()) -> bool:
+        """Write a command to the log. If it is refused, these deployments are checked again at the next tick."""
+        try:
+            await self._context.propose(command)
+        except EncampError as error:
+            log.warning(
+                "%s for %s was refused and will be re-evaluated: %s", type(command).__name__, what, error
+            )
+            self._soon.update(deployments)
+            return False
+        return True
+
+
+def _is_failing(alloc: Allocation) -> bool:
+    """True when it has failed, or restarts before it was healthy."""
+    is_known = alloc.deployment_status is not None and alloc.deployment_status.healthy is not None
+    restarts = not is_known and any(state.restarts for state in alloc.task_states.values())
+    return alloc.client_status == ClientStatus.FAILED or restarts
+
+
+def _healthy(row: Deployment) -> int:
+    return sum(group.healthy_allocs for group in row.task_groups.values())

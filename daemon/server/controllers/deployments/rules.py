@@ -1,0 +1,217 @@
+"""Decides what to do about one deployment now. Pure.
+
+Theory: level-triggered. The rules check the state of a deployment, never the last event. So a missed check costs only
+time; and once the effect is in the state, the same check finds nothing to do. The deadline depends only on the leader's
+clock: it expires whether or not the allocations report.
+
+Allocations that are unhealthy or have failed are replaced as long as their group's reschedule policy allows it. The
+deployment ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
+deadline, or when tasks keep failing (fail_fast.py). An allocation that was healthy before it failed only needs a
+replacement: the deployment continues.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.deployment import Deployment, GroupDeployment
+from daemon.model.enums import ClientStatus, DeploymentStatus
+from daemon.model.job import Job
+from daemon.model.route_changes import successor_groups
+from daemon.scheduler.reconcile.reschedule import due_at_ns
+from daemon.server.controllers.deployments.fail_fast import fail_fast_reason, why_unhealthy
+
+
+@dataclass(frozen=True)
+class Fail:
+    """The deployment has failed. `revert`: take the job back to its newest stable version."""
+
+    description: str
+    revert: bool
+
+
+@dataclass(frozen=True)
+class Promote:
+    """All canaries are healthy, and their groups promote automatically."""
+
+
+@dataclass(frozen=True)
+class Replace:
+    """These allocations may be replaced although their deployment is active."""
+
+    alloc_ids: tuple[str, ...]
+
+
+Effect = Fail | Promote | Replace
+
+
+def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns: int) -> Effect | None:
+    """The next action, if any. `allocs`: the deployment's allocations, which may be missing unless `needs_allocs`."""
+    if not row.active:
+        return None
+    mine = list(allocs)
+    failed = _lost_for_good(row, job, mine)
+    if failed is None:
+        failed = _fails_fast(row, job, mine) or _too_late(row, mine, now_ns)
+    if failed is not None:
+        return failed
+    again = tuple(alloc.id for alloc in mine if _may_come_again(alloc))
+    if again:
+        return Replace(again)
+    return Promote() if _promotes_itself(row, mine) else None
+
+
+def needs_allocs(row: Deployment) -> bool:
+    """True when the counters say that `judge` must see the allocations."""
+    return any(group.unhealthy_allocs for group in row.task_groups.values()) or _all_canaries_counted(row)
+
+
+def is_due(row: Deployment, now_ns: int) -> bool:
+    """True when a progress deadline of the deployment has passed."""
+    return any(0 < group.require_progress_by_ns <= now_ns for group in row.task_groups.values())
+
+
+def may_act(row: Deployment, now_ns: int) -> bool:
+    """False when the counters and deadlines show that there is nothing to do."""
+    return needs_allocs(row) or is_due(row, now_ns)
+
+
+def next_deadline_ns(row: Deployment) -> int:
+    """The first progress deadline; 0: there is none."""
+    return min(
+        (by for group in row.task_groups.values() if (by := group.require_progress_by_ns) > 0), default=0
+    )
+
+
+def with_successors_deadlines(row: Deployment, old: Job, new: Job) -> Deployment:
+    """A group waits for those that take over its routes, so their progress counts as its own."""
+    groups = {}
+    for name, group in row.task_groups.items():
+        successors = (row.task_groups.get(successor.name) for successor in successor_groups(old, name, new))
+        by_ns = max(each.require_progress_by_ns for each in (group, *filter(None, successors)))
+        groups[name] = replace(group, require_progress_by_ns=by_ns) if group.require_progress_by_ns else group
+    return replace(row, task_groups=groups)
+
+
+def finished(group: GroupDeployment) -> bool:
+    """True when the group has all that it asked for."""
+    waits = group.desired_canaries > 0 and not group.promoted
+    return not waits and group.healthy_allocs >= group.desired_total
+
+
+def _in_trouble(alloc: Allocation) -> bool:
+    """Unhealthy or failed, and neither stopped nor replaced."""
+    bad = _healthy(alloc) is False or alloc.client_status == ClientStatus.FAILED
+    return bad and not alloc.server_terminal and not alloc.next_allocation
+
+
+def _may_come_again(alloc: Allocation) -> bool:
+    asked = alloc.desired_transition
+    return _in_trouble(alloc) and not (asked.reschedule or asked.force_reschedule)
+
+
+def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+    """An unhealthy allocation that ends the deployment."""
+    for alloc in allocs:
+        group = row.task_groups.get(alloc.task_group)
+        if group is None or not _in_trouble(alloc) or _healthy(alloc):
+            continue
+        what = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy{why_unhealthy([alloc])}"
+        if not group.progress_deadline_ns:
+            return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
+        if alloc.desired_transition.reschedule:
+            continue
+        found = job.group(alloc.task_group) if job is not None else None
+        policy = found.reschedule_policy if found is not None else None
+        if policy is None or due_at_ns(alloc, policy) is None:
+            return Fail(f"{what}, and its reschedule policy allows no further replacement", group.auto_revert)
+    return None
+
+
+def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+    """Tasks that fail in a way that waiting does not repair."""
+    known = {alloc.id: alloc for alloc in allocs}
+    for alloc in allocs:
+        group = row.task_groups.get(alloc.task_group)
+        if group is None or _healthy(alloc) or alloc.server_terminal or alloc.next_allocation:
+            continue
+        spec = job.group(alloc.task_group) if job is not None else None
+        if why := fail_fast_reason(alloc, spec, known, reverts=group.auto_revert):
+            return Fail(f"group {alloc.task_group!r}: {why}", group.auto_revert)
+    return None
+
+
+def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
+    """The first progress deadline that has passed."""
+    if row.status != DeploymentStatus.RUNNING:
+        return None
+    late = [
+        (group.require_progress_by_ns, name, group)
+        for name, group in row.task_groups.items()
+        if 0 < group.require_progress_by_ns <= now_ns and _owes_progress(group)
+    ]
+    if not late:
+        return None
+    _, name, group = min(late, key=lambda each: each[:2])
+    seconds = group.progress_deadline_ns / NS_PER_S
+    if group.desired_canaries and not group.promoted:
+        missing = f"{group.healthy_allocs} of {group.desired_canaries} canaries are healthy"
+    else:
+        missing = f"{group.healthy_allocs} of {group.desired_total} allocations are healthy"
+    words = f"group {name!r}: no progress within its progress_deadline of {seconds:g} s, {missing}"
+    words += why_unhealthy(alloc for alloc in allocs if alloc.task_group == name)
+    return Fail(words, any(group.auto_revert for _, _, group in late))
+
+
+def _owes_progress(group: GroupDeployment) -> bool:
+    """False when the group is finished, when only a promotion is missing, or when it waits for another."""
+    if group.waiting:
+        return False
+    if group.desired_canaries and not group.promoted:
+        return group.healthy_allocs < group.desired_canaries
+    return not finished(group)
+
+
+def _all_canaries_counted(row: Deployment) -> bool:
+    """True when the counters allow the deployment to promote itself."""
+    if row.status != DeploymentStatus.RUNNING:
+        return False
+    waiting = [group for group in row.task_groups.values() if group.desired_canaries and not group.promoted]
+    return bool(waiting) and all(
+        group.auto_promote and group.healthy_allocs >= group.desired_canaries for group in waiting
+    )
+
+
+def _promotes_itself(row: Deployment, allocs: list[Allocation]) -> bool:
+    """True when every group with canaries promotes automatically, and all of its canaries are healthy."""
+    if not _all_canaries_counted(row):
+        return False
+    for name, group in row.task_groups.items():
+        if not group.desired_canaries or group.promoted:
+            continue
+        ids = set(group.placed_canaries)
+        canaries = [alloc for alloc in allocs if alloc.id in ids and not alloc.terminal]
+        if len(canaries) < group.desired_canaries or not all(_healthy(alloc) for alloc in canaries):
+            return False
+        if any(alloc.task_group == name and _in_trouble(alloc) for alloc in allocs if alloc.id in ids):
+            return False
+    return True
+
+
+def _healthy(alloc: Allocation) -> bool | None:
+    return alloc.deployment_status.healthy if alloc.deployment_status is not None else None
+
+
+def hanging_canary(row: Deployment, hanging: frozenset[str]) -> Fail | None:
+    """A canary that passes its checks, but responds to no request, must not replace the instances that do."""
+    for name, group in row.task_groups.items():
+        if found := hanging.intersection(group.placed_canaries):
+            return Fail(
+                f"group {name!r}: the canary {min(found)[:8]} responds to no request", group.auto_revert
+            )
+    return None

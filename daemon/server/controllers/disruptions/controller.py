@@ -1,0 +1,117 @@
+"""The controller that evaluates a job again when the disruption budget may allow what the scheduler has held back.
+
+Theory: such a job's last evaluation has `budget_waits`, so a new leader finds it in the state. The controller polls
+only these jobs, because availability also changes with time alone.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+
+from daemon.health.availability import Purpose, group_availability
+from daemon.model.disruption import Disruption, GroupAvailability
+from daemon.model.enums import EvalStatus, Trigger
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
+from daemon.model.policies import MINUTE
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.disruptions.waits import Waits
+from daemon.state.changes import Changes
+from daemon.state.commands import EvalsUpsert
+from daemon.state.job_index import JobKey
+
+_POLL_S = 0.5
+#: the scheduler may have seen a brief change that no poll has.
+_RESYNC_NS = MINUTE
+
+
+@dataclass
+class _WaitingJob:
+    evaluation: Evaluation
+    #: what this controller saw when it last asked for an evaluation, and when that was.
+    seen: list[GroupAvailability] | None = None
+    asked_ns: int = 0
+
+
+class BudgetController(Controller):
+    """Idle while no job waits."""
+
+    topics = ("evals", "disruptions", "jobs")
+    log = logging.getLogger("encamp.disruptions")
+    failure = "evaluating the jobs that wait for their disruption budget failed and will be retried"
+    pause_s = 0.05
+
+    def __init__(self, context: ServerContext, waits: Waits) -> None:
+        super().__init__(context)
+        self._waits = waits
+        self._jobs: dict[JobKey, _WaitingJob] = {}
+
+    def reset(self) -> None:
+        """A job that no longer waits costs one needless evaluation."""
+        self._jobs = {
+            (evaluation.namespace, evaluation.job_id): _WaitingJob(evaluation)
+            for evaluation in self._context.state.evals()
+            if evaluation.budget_waits
+        }
+
+    def observe(self, changes: Changes) -> None:
+        for key in changes.keys_of("disruptions"):
+            self._waits.forget(key)
+        for old_job, job in changes.jobs:
+            if job is None and old_job is not None:
+                self._waits.forget(old_job.key)
+        for before, after in changes.evals:
+            if before is not None and (self._jobs or (after is not None and after.budget_waits)):
+                self._observe_evaluation(before, after)
+
+    def _observe_evaluation(self, before: Evaluation, after: Evaluation | None) -> None:
+        key = (before.namespace, before.job_id)
+        waiting = self._jobs.get(key)
+        if after is None:
+            if waiting is not None and waiting.evaluation.id == before.id:
+                # it was garbage-collected, and the next leader needs another one
+                waiting.seen = None
+            return
+        has_run = after.snapshot_index > before.snapshot_index
+        if not has_run or after.status not in (EvalStatus.COMPLETE, EvalStatus.BLOCKED):
+            return
+        if after.budget_waits:
+            self._jobs.setdefault(key, _WaitingJob(after)).evaluation = after
+            self.wake()
+        elif not after.only_node:
+            self._jobs.pop(key, None)
+
+    async def reconcile(self) -> float | None:
+        context = self._context
+        now_ns = context.clock.now_ns()
+        due = []
+        for key, waiting in list(self._jobs.items()):
+            job = context.state.job(*key)
+            if job is None or job.stop:
+                del self._jobs[key]
+                continue
+            for group, disruption in waiting.evaluation.budget_waits.items():
+                self._waits.note(key, group, Disruption(disruption), now_ns)
+            seen = self._availability(job, waiting.evaluation, now_ns)
+            if seen != waiting.seen or now_ns - waiting.asked_ns >= _RESYNC_NS:
+                due.append((job, waiting, seen))
+        if due:
+            # released clients cannot decode a new trigger
+            evaluations = tuple(context.evaluation(job, Trigger.ROLLING_UPDATE) for job, _, _ in due)
+            await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=evaluations))
+        for _, waiting, seen in due:
+            waiting.seen = seen
+            waiting.asked_ns = now_ns
+        return _POLL_S if self._jobs else None
+
+    def _availability(self, job: Job, evaluation: Evaluation, now_ns: int) -> list[GroupAvailability]:
+        waits = evaluation.budget_waits
+        is_handover = Disruption.HANDOVER in waits.values()
+        return [
+            group_availability(self._context.state, job, group, purpose, now_ns)
+            for group in job.task_groups
+            if group.name in waits or (is_handover and group.routed)
+            for purpose in (Purpose.UPDATE, Purpose.MOVE)
+        ]

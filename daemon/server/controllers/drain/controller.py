@@ -1,0 +1,116 @@
+"""The controller of node drains: applies what `rules.py` decides.
+
+Theory: it knows which nodes drain, and the jobs on them. It reconciles when one of them changes, when a forced deadline
+has passed, and at least every INTERVAL_S while any node drains. The marks of a pass are written before the entry that
+ends drains. So if a leader dies in between, the drain continues, and the next leader finishes it.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+from daemon.model.base import NS_PER_S
+from daemon.model.disruption import Disruption
+from daemon.model.enums import Trigger
+from daemon.model.evaluation import Evaluation
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.disruptions.waits import Waits
+from daemon.server.controllers.drain.rules import JobKey, Step, step
+from daemon.state.changes import Changes
+from daemon.state.commands import AllocTransition, DrainsComplete, EvalsUpsert
+
+log = logging.getLogger("encamp.drainer")
+
+#: longest time between two passes while a node drains.
+INTERVAL_S = 1.0
+#: marks in one log entry.
+MARKS_MAX = 4096
+
+
+class DrainController(Controller):
+    """Marks the allocations that must move, and completes drains."""
+
+    log = log
+    failure = "processing node drains failed and will be retried"
+    pause_s = 0.1
+
+    def __init__(self, context: ServerContext, waits: Waits) -> None:
+        super().__init__(context)
+        self._waits = waits
+        self._nodes: set[str] = set()
+        self._concerned: set[JobKey] = set()
+
+    def observe(self, changes: Changes) -> None:
+        """Follow nodes that begin or stop draining, and changes of the jobs on them."""
+        for before, after in changes.nodes:
+            if after is not None and after.drain_strategy is not None:
+                self._nodes.add(after.id)
+                self.wake()
+            elif before is not None:
+                self._nodes.discard(before.id)
+        if not self._nodes:
+            return
+        for old, new in changes.allocs:
+            alloc = new or old
+            if alloc is not None and (
+                alloc.node_id in self._nodes or (alloc.namespace, alloc.job_id) in self._concerned
+            ):
+                self.wake()
+                return
+        if any(job is not None and job.key in self._concerned for _, job in changes.jobs):
+            self.wake()
+
+    def reset(self) -> None:
+        """Read the whole state."""
+        self._nodes = {node.id for node in self._context.state.nodes() if node.drain_strategy is not None}
+        self._concerned = set()
+
+    async def reconcile(self) -> float | None:
+        """Take the next step of all drains."""
+        if not self._nodes:
+            return None
+        state, now = self._context.state, self._context.clock.now_ns()
+        nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
+        found = step(state, nodes, now)
+        self._concerned = found.concerned
+        for key, group in found.waiting:
+            self._waits.note(key, group, Disruption.DRAIN, now)
+        if found.marks:
+            await self._mark(found)
+        if evaluations := self._evaluations(found.late):
+            await self._context.propose(
+                EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=evaluations)
+            )
+        if found.done:
+            await self._context.propose(
+                DrainsComplete(
+                    time_ns=self._context.clock.now_ns(),
+                    drains=found.done,
+                    evaluations=self._evaluations(found.forced),
+                )
+            )
+            log.info("drain complete: %s", ", ".join(found.done))
+        if found.next_ns:
+            return min(INTERVAL_S, max(0.0, (found.next_ns - now) / NS_PER_S))
+        return INTERVAL_S
+
+    def _evaluations(self, keys: Iterable[JobKey]) -> tuple[Evaluation, ...]:
+        jobs = (self._context.state.job(*key) for key in keys)
+        return tuple(self._context.evaluation(job, Trigger.NODE_DRAIN) for job in jobs if job is not None)
+
+    async def _mark(self, found: Step) -> None:
+        """Write the marks. The jobs' evaluations come with the last entry, so that one pass sees all marks."""
+        evaluations = self._evaluations(found.jobs)
+        marks = list(found.marks.items())
+        log.info("drain: %d allocations of %d jobs are moved now", len(marks), len(evaluations))
+        for start in range(0, len(marks), MARKS_MAX):
+            last = start + MARKS_MAX >= len(marks)
+            await self._context.propose(
+                AllocTransition(
+                    time_ns=self._context.clock.now_ns(),
+                    transitions=dict(marks[start : start + MARKS_MAX]),
+                    evaluations=evaluations if last else (),
+                )
+            )

@@ -1,0 +1,1 @@
+"""Decides when a node that has stopped sending heartbeats counts as down."""

@@ -1,0 +1,227 @@
+"""The controller of heartbeats: marks silent nodes as down or disconnected, and detects duplicate agents."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Iterable, Sequence
+
+from daemon.api.nodes import Departure
+from daemon.config.settings import HEARTBEAT_MIN_S, ServerSettings
+from daemon.consensus.peer_status import PeerStatus
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import EncampError, Unavailable
+from daemon.model.node import HEARTBEAT_MISSED, Node, NodeEvent
+from daemon.model.write import WriteId
+from daemon.rpc.timeouts import SILENT_S
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.heartbeats.grace import Arrivals
+from daemon.server.controllers.heartbeats.heartbeat import Heartbeats
+from daemon.server.controllers.heartbeats.liveness import is_excused, status_of_silent
+from daemon.server.nodes import evals
+from daemon.server.nodes.duplicate_agents import DuplicateAgents
+from daemon.state.changes import Changes
+from daemon.state.commands import NodeStatusUpdate
+from daemon.state.commands.nodes import NodeRestart
+
+log = logging.getLogger("encamp.server")
+
+INTERVAL_S = 0.5
+#: silent nodes in one log entry; other tasks of the event loop run between two entries.
+SILENT_AT_ONCE = 64
+
+
+class HeartbeatController(Controller):
+    """What only the leader knows about nodes."""
+
+    topics = ("nodes",)
+
+    def __init__(
+        self,
+        context: ServerContext,
+        settings: ServerSettings,
+        holds: Callable[[Sequence[Node], int], set[str]],
+        servers: Callable[[], Sequence[PeerStatus]],
+    ) -> None:
+        """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
+        super().__init__(context)
+        self._settings = settings
+        beat_s = max(HEARTBEAT_MIN_S, settings.min_heartbeat_ttl_s)
+        self.heartbeats = Heartbeats(beat_s + max(HEARTBEAT_MIN_S, settings.heartbeat_grace_s), beat_s)
+        self.arrivals = Arrivals()
+        self._holds = holds
+        self._servers = servers
+        self._agents = DuplicateAgents()
+        #: nodes whose data comes from a restored backup, or from another agent with the same identity.
+        self._unverified: set[str] = set()
+        #: silent nodes whose agents have time left to restart.
+        self._excused: set[str] = set()
+        #: node -> end of the time for its restart, which the log could not take when the agent stopped.
+        self._unstored: dict[str, int] = {}
+        #: the event loop's time at the end of the last pass.
+        self._idle_since_s = math.inf
+
+    def start(self, grace_s: float) -> None:
+        """Give every node `grace_s` and one expiry time to find this server."""
+        state = self._context.state
+        nodes = list(state.nodes())
+        self._unverified.update(node.id for node in nodes if node.modify_index <= state.restored_index)
+        living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
+        grace_s = max(grace_s, self._settings.failover_heartbeat_ttl_s - self.heartbeats.expiry_s)
+        self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
+
+    def observe(self, changes: Changes) -> None:
+        """Forget nodes that were removed."""
+        for before, after in changes.nodes:
+            if after is None and before is not None:
+                self.heartbeats.forget(before.id)
+                self._agents.forget(before.id)
+                self.end_restart(before.id)
+
+    def is_current(self, node_id: str, write: WriteId | None, now_s: float) -> bool:
+        """True when this agent is the node, see `DuplicateAgents`. If it is not, the real one must report all its work
+        again."""
+        may = self._agents.is_current(node_id, write, now_s, self.heartbeats.interval_s)
+        if not may:
+            self._unverified.add(node_id)
+        return may
+
+    def expect_back(self, departures: Iterable[Departure]) -> None:
+        """These nodes have lost their connections. One that uses another by now has sent a heartbeat over it."""
+        now_s = self._context.clock.mono_s()
+        for departure in departures:
+            if self._agents.is_last(departure.node_id, departure.last):
+                self.heartbeats.leave(departure.node_id, now_s)
+
+    async def begin_restart(self, node_id: str, *, is_stopping: bool) -> None:
+        """Store that a node's agent restarts. On a full disk, that is repeated before the node would be marked."""
+        now = self._context.clock.now_ns()
+        grace_ns = int(self._settings.node_restart_grace_s * NS_PER_S) if is_stopping else 0
+        try:
+            await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=grace_ns))
+        except Unavailable:
+            if not (is_stopping and self._context.is_leader()):
+                raise
+            self._unstored[node_id] = now + grace_ns
+
+    def end_restart(self, node_id: str) -> None:
+        """A node's agent has returned."""
+        self._unstored.pop(node_id, None)
+
+    async def _store_restarts(self, node_ids: list[str]) -> None:
+        """Store the time that these silent nodes have left for restarts of which the log does not know yet."""
+        for node_id in node_ids:
+            now = self._context.clock.now_ns()
+            if (left_ns := self._unstored.get(node_id, now) - now) > 0:
+                try:
+                    await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=left_ns))
+                except EncampError:  # the log has reported the cause
+                    self.heartbeats.beat(node_id, self._context.clock.mono_s())
+                    continue
+            self._unstored.pop(node_id, None)
+
+    def is_unverified(self, node_id: str) -> bool:
+        """True when a node must register again, because its record did not come from the node."""
+        return node_id in self._unverified
+
+    def must_report(self, node_id: str) -> bool:
+        """True, once, when a node must report on all its work, because the data about it did not come from the node."""
+        is_due = node_id in self._unverified
+        self._unverified.discard(node_id)
+        return is_due
+
+    async def reconcile(self) -> float:
+        """Mark silent nodes. While this event loop is late or a crowd connects, all nodes get more time."""
+        loop, beats = asyncio.get_running_loop(), self.heartbeats
+        now_s = self._context.clock.mono_s()
+        silent = sum((server.last_contact_s or 0.0) > SILENT_S for server in self._servers())
+        self.arrivals.note_servers(silent, len(beats), now_s)
+        late_s = loop.time() - self._idle_since_s - 2 * INTERVAL_S
+        beats.credit(max(late_s, self.arrivals.excused_s(now_s, beats.interval_s)))
+        state = self._context.state
+        if (unheard := frozenset(beats.spared(now_s))) != state.unheard_nodes:
+            state.unheard_nodes = unheard
+        reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
+        await self._mark_all(beats.expired(now_s), reason)
+        reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"
+        await self._mark_all(beats.not_back(now_s), reason)
+        await self._mark_all(self._not_restarted(), "its agent has stopped and has not returned in time")
+        self._idle_since_s = loop.time()
+        return INTERVAL_S
+
+    def _not_restarted(self) -> list[str]:
+        """Nodes that are excused no longer. Some of them may have returned."""
+        state, now = self._context.state, self._context.clock.now_ns()
+        over = [
+            id_ for id_ in self._excused if (node := state.node(id_)) is None or not is_excused(node, now)
+        ]
+        self._excused.difference_update(over)
+        return sorted(over)
+
+    async def _mark_all(self, node_ids: list[str], reason: str) -> None:
+        for start in range(0, len(node_ids), SILENT_AT_ONCE):
+            await self._mark_silent(node_ids[start : start + SILENT_AT_ONCE], reason)
+
+    async def _mark_silent(self, node_ids: list[str], reason: str) -> None:
+        """Nodes that get the same status share one log entry, because a whole rack may fail at once."""
+        await self._store_restarts(node_ids)
+        context = self._context
+        now = context.clock.now_ns()
+        found: dict[NodeStatus, list[Node]] = {}
+        excused: list[Node] = []
+        for node_id in node_ids:
+            node = context.state.node(node_id)
+            if node is None or node.status == NodeStatus.DOWN or node_id in self.heartbeats:
+                # the last condition: it sent a heartbeat while others were marked
+                continue
+            if is_excused(node, now):
+                excused.append(node)
+                continue
+            status = status_of_silent(context.state, node, now)
+            if status == NodeStatus.DISCONNECTED:
+                # it is checked again after the same time of silence.
+                self.heartbeats.beat(node_id, context.clock.mono_s())
+            if node.status != status:
+                found.setdefault(status, []).append(node)
+        for status, nodes in found.items():
+            await self._mark(nodes, status, reason, now)
+        for node in excused:
+            await self._excuse(node, now)
+
+    async def _excuse(self, node: Node, now: int) -> None:
+        """Wait for a restarting agent. Groups with a `disconnect` block do not wait with the others."""
+        self._excused.add(node.id)
+        evaluations = () if node.is_absent else evals.for_disconnect_blocks(self._context, node)
+        if not evaluations or node.id in self.heartbeats:
+            return
+        try:
+            command = NodeRestart(time_ns=now, node_id=node.id, is_absent=True, evaluations=evaluations)
+            await self._context.propose(command)
+        except EncampError as error:
+            log.error("node %s could not be marked as silent and is still monitored: %s", node.id, error)
+            self.heartbeats.beat(node.id, self._context.clock.mono_s())
+
+    async def _mark(self, nodes: list[Node], status: NodeStatus, reason: str, now: int) -> None:
+        held = self._holds(nodes, now)
+        for node in nodes:
+            log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
+        try:
+            await self._context.propose(
+                NodeStatusUpdate(
+                    time_ns=now,
+                    node_ids=tuple(node.id for node in nodes),
+                    status=status,
+                    description=reason,
+                    event=NodeEvent(message=HEARTBEAT_MISSED, subsystem="Cluster", timestamp_ns=now),
+                    evaluations=evals.for_nodes(self._context, nodes, held),
+                    held=tuple(sorted(held)),
+                )
+            )
+        except EncampError as error:
+            named = ", ".join(node.id for node in nodes)
+            log.error("nodes %s could not be marked as %s and are still monitored: %s", named, status, error)
+            for node in nodes:
+                self.heartbeats.beat(node.id, self._context.clock.mono_s())

@@ -1,0 +1,87 @@
+"""The controller that stores which routes are failing, for the health of their jobs."""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Iterator
+
+from daemon.model.ingress import FailingRoutes, IngressReport, RouteFailure
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.ingress.backends import allocs_at, hanging_addresses
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.controllers.ingress.status import Status
+from daemon.state.changes import Changes
+from daemon.state.commands import FailingRoutesPut
+from daemon.state.job_index import JobKey
+
+_INTERVAL_S = 1.0
+
+
+class RouteFailureController(Controller):
+    """Idle without routes. It is apart from `RouteController`, which must never wait for the log."""
+
+    topics = ("jobs",)
+    log = logging.getLogger("encamp.ingress")
+    failure = "recording the failures of routes failed and will be retried"
+
+    def __init__(self, context: ServerContext, routes: RouteController) -> None:
+        super().__init__(context)
+        self._routes = routes
+        self._is_idle = True
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for the first route."""
+        if self._is_idle and self._context.state.routes.claims:
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        state = self._context.state
+        stored = {row.key: row.routes for row in state.table("failing_routes").values()}
+        self._is_idle = not (stored or state.routes.claims)
+        state.hanging_allocs = frozenset(() if self._is_idle else self._hanging_allocs())
+        if self._is_idle:
+            return None
+        found = self._failing({id_ for routes in stored.values() for id_ in routes})
+        changed = [key for key in sorted(stored.keys() | found.keys()) if stored.get(key) != found.get(key)]
+        if changed and state.feature_level >= FailingRoutesPut.since:
+            rows = tuple(
+                FailingRoutes(namespace=key[0], job_id=key[1], routes=found.get(key, {})) for key in changed
+            )
+            await self._context.propose(FailingRoutesPut(time_ns=self._context.clock.now_ns(), rows=rows))
+        return _INTERVAL_S
+
+    def _reports(self) -> list[IngressReport]:
+        return [report for node, report in self._routes.nodes() if report and self._routes.is_approved(node)]
+
+    def _hanging_allocs(self) -> Iterator[str]:
+        reports = self._reports()
+        for backend in self._routes.backends.values():
+            addresses = hanging_addresses(backend, reports)
+            # if ingress nodes blame all instances between them, the fault is in the network
+            if 0 < len(addresses) < len(backend.upstreams):
+                yield from allocs_at(self._context.state, backend.claim, addresses)
+
+    def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
+        routes = self._routes
+        state = self._context.state
+        status = Status(state, routes, self._context.clock.wall_ns())
+        reports = self._reports()
+        # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
+        is_unserved = status.is_broken and bool(state.routes.settings.approved)
+        suspects = {
+            id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing
+        } | stored_ids
+        found: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
+        for id_, backend in routes.backends.items():
+            failure = routes.failure_of(backend, reports) if id_ in suspects else None
+            if problem := routes.problems.get(id_):
+                failure = RouteFailure(text=f"route {id_}: {problem}")
+            elif failure is None and backend.upstreams and is_unserved:
+                failure = RouteFailure(text=f"route {id_} has no working ingress node", is_total=True)
+            elif failure is None and (fault := status.certificate_fault(backend.claim.route)):
+                failure = RouteFailure(text=f"route {id_} {fault}")
+            if failure is not None:
+                found[backend.claim.namespace, backend.claim.job_id][id_] = failure
+        return dict(found)

@@ -1,0 +1,334 @@
+"""Derives what the ingress nodes serve from the state, and keeps what they report.
+
+Theory: nothing here is stored. Versions are hashes of the content, so a new leader causes no reload. A change of
+allocations costs only the work for its job.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from base64 import b64encode
+from collections.abc import Callable, Sequence
+from itertools import chain
+from typing import Any, NamedTuple
+
+from daemon.aio.signal import Signal
+from daemon.api.https import SERVER_NAME
+from daemon.api.rights import Rights
+from daemon.config.settings import Ports
+from daemon.model.acl import Workload
+from daemon.model.addresses import parse_ip
+from daemon.model.authority import HTTPS
+from daemon.model.base import encode
+from daemon.model.connect import AUTHORITY as MESH
+from daemon.model.errors import InvalidInput
+from daemon.model.ingress import (
+    DEFAULT_HOST,
+    Frontend,
+    IngressConfig,
+    IngressReport,
+    KeyPair,
+    RouteFailure,
+    Transport,
+    Upstream,
+)
+from daemon.model.node import Node
+from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
+from daemon.rpc.address import parse_address
+from daemon.server.config import ServerConfig
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.ingress.backends import Backend, backends_of, by_route
+from daemon.server.controllers.ingress.failures import current_failure
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.changes import Changes
+from plugins.loops import keep_running
+
+CLIENT_ID = f"{MESH}/"
+DEFAULT_ID = f"{CLUSTER}/{DEFAULT_HOST}"
+#: a node that is so much later than it has announced counts as silent.
+_LATE_S = 10.0
+_SETTINGS = frozenset(("ingress", "policies", "authorities", "keys"))
+#: how long a node may take to load a configuration.
+_LOAD_S = 30.0
+
+
+class Served(NamedTuple):
+    """The certificate of a host name. `wanted` and `source` are values of `tls`."""
+
+    wanted: str
+    source: str = ""
+    pair: KeyPair | None = None
+    expires_ns: int = 0
+    #: what is wrong with its variable.
+    problem: str = ""
+    #: where a variable's certificate is kept, so that a mistake in its renewal does not take it away.
+    copy_id: str = ""
+
+
+def _version(value: Any) -> str:
+    return hashlib.sha256(encode(value)).hexdigest()[:32]
+
+
+def _configured(backends: dict[str, Backend]) -> list[tuple[Claim, Transport]]:
+    """The part whose change needs a new configuration."""
+    return [(backend.claim, backend.transport) for backend in backends.values()]
+
+
+class RouteController(Controller):
+    """Call `refresh` before reading its attributes."""
+
+    log = logging.getLogger("encamp.ingress")
+    failure = "the routes cannot be updated"
+    pause_s = 0.05
+
+    def __init__(
+        self,
+        context: ServerContext,
+        config: ServerConfig,
+        encrypter: Encrypter,
+        rights: Callable[[Workload], Rights],
+    ) -> None:
+        super().__init__(context)
+        self._server = config
+        self._encrypter = encrypter
+        self._rights = rights
+        #: notified after each change, and called after each change of the configuration.
+        self.changed = Signal()
+        self.on_config: Callable[[], None] = lambda: None
+        self.config, self.config_version = IngressConfig(), ""
+        self.pools: dict[str, tuple[Upstream, ...]] = {}
+        self.suspected: tuple[str, ...] = ()
+        self.pools_version = ""
+        #: by route.
+        self.backends: dict[str, Backend] = {}
+        self.problems: dict[str, str] = {}
+        #: by host name.
+        self.served: dict[str, Served] = {}
+        #: by node: its report, and until when that counts.
+        self._reports: dict[str, tuple[IngressReport, float]] = {}
+        #: by node: since when it has had an outdated configuration, and which.
+        self._behind: dict[str, tuple[float, str]] = {}
+        self._variables: set[tuple[str, str]] = set()
+        self._began_s = context.clock.mono_s()
+        self.reset()
+
+    def reset(self) -> None:
+        self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
+        self._with_suspects: set[tuple[str, str]] = set()
+        self._stale_jobs = set(self._context.state.routes.claims)
+        self._is_stale = True
+
+    def observe(self, changes: Changes) -> None:
+        known = self._of_jobs
+        claims = self._context.state.routes.claims
+        if changes.jobs and (claims or known):
+            keys = (each.key for pair in changes.jobs for each in pair if each is not None)
+            self._stale_jobs.update(key for key in keys if key in claims or key in known)
+        if known:
+            services = self._context.state.services
+            moved = (
+                after.id
+                for before, after in changes.nodes
+                if before and after and before.status != after.status
+            )
+            rows = chain(*changes.pairs_of("services"), *map(services.of_node, moved))
+            touched = chain(
+                (each for pair in changes.allocs for each in pair if each), (row[0] for row in rows if row)
+            )
+            self._stale_jobs.update(known.keys() & {(each.namespace, each.job_id) for each in touched})
+            if changes.keys_of("services"):
+                # the withdrawal of a suspected instance has no event
+                self._stale_jobs.update(self._with_suspects)
+        if self.backends or "ingress" in changes.tables:
+            self._is_stale |= bool(
+                _SETTINGS.intersection(changes.tables)
+                or self._variables.intersection(changes.keys_of("variables"))
+                or changes.keys_of("servers")
+            )
+        if self._is_stale or self._stale_jobs:
+            self.wake()
+
+    async def run(self) -> None:
+        """A fault here must not end the server."""
+        await keep_running("routes", super().run)
+
+    async def reconcile(self) -> None:
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Bring the attributes up to date. Raises: EncampError, if secrets cannot be decrypted."""
+        if not (self._is_stale or self._stale_jobs):
+            return
+        state = self._context.state
+        for key in self._stale_jobs:
+            job = state.job(*key)
+            self._of_jobs.pop(key, None)
+            if job is not None and not job.stop and (backends := backends_of(state, job)):
+                self._of_jobs[key] = backends
+        self._stale_jobs.clear()
+        self._with_suspects = self._of_jobs.keys() & state.services.silent.keys()
+        before = _configured(self.backends)
+        self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
+        self._is_stale |= _configured(self.backends) != before
+        if self._is_stale:
+            self.config, self._is_stale = self._config(), False
+            self.config_version = _version(self.config)
+            self.on_config()
+        by_pool = {each.pool: self.backends[each.route.id] for each in self.config.frontends}
+        self.pools = {pool: backend.targets for pool, backend in by_pool.items()}
+        self.suspected = tuple(
+            pool for pool, backend in by_pool.items() if backend.suspects and not backend.upstreams
+        )
+        self.pools_version = _version((self.pools, self.suspected))
+        self.changed.notify()
+
+    def _of_ui(self) -> list[Backend]:
+        state = self._context.state
+        if (route := state.routes.settings.ui) is None or not self._server.acl.enabled:
+            return []
+        hosts = sorted(parse_address(each.rpc_address).host for each in state.servers() if each.rpc_address)
+        port = self._server.inherited.get("ports.http", Ports().http)
+        upstreams = tuple(Upstream(host, port) for host in hosts if parse_ip(host))
+        return [Backend(Claim(route), Transport(authority=HTTPS, server_name=SERVER_NAME), upstreams)]
+
+    def _config(self) -> IngressConfig:
+        state, frontends = self._context.state, []
+        self._variables, self.problems, self.served = set(), {}, {}
+        for backend in self.backends.values():
+            claim, route = backend.claim, backend.claim.route
+            # of the routes of a host name, the first by path chooses the certificate
+            if route.tls != NO_TLS and route.host not in self.served:
+                self.served[route.host] = self._certificate(claim)
+            frontends.append(
+                Frontend(
+                    route=route,
+                    namespace=claim.namespace,
+                    job_id=claim.job_id,
+                    redirect_to=claim.redirect_to,
+                    credentials=self._credentials(claim) if route.basic_auth else (),
+                    transport=backend.transport,
+                    pool=backend.pool,
+                )
+            )
+        used = filter(
+            None,
+            map(state.table("authorities").get, sorted({each.transport.authority for each in frontends})),
+        )
+        now_ns = self._context.clock.wall_ns()
+        roots = {each.name: "".join(root.certificate for root in each.trusted(now_ns)) for each in used}
+        return IngressConfig(
+            frontends=tuple(frontends),
+            certificates={host: each.pair for host, each in self.served.items() if each.pair is not None},
+            default_certificate=self._stored(DEFAULT_ID)[0] if self.served else None,
+            roots=roots,
+            client=self._stored(CLIENT_ID)[0] if MESH in roots else None,
+            thumbprint=state.routes.settings.thumbprint,
+        )
+
+    def _stored(self, id_: str) -> tuple[KeyPair | None, int]:
+        rows = self._context.state.routes.certificates
+        if (row := rows.get(id_)) is None or row.secret is None:
+            return None, 0
+        return KeyPair(
+            chain=row.chain, key=self._encrypter.open_secret(rows.name, id_, row.secret)
+        ), row.expires_ns
+
+    def _certificate(self, claim: Claim) -> Served:
+        host, wanted, problem = claim.route.host, claim.route.tls, ""
+        if wanted not in TLS_MODES:
+            from daemon.server.controllers.ingress.pem import checked
+
+            items, copy_id = None, f"variable/{claim.namespace}/{host}"
+            try:
+                items = self._items(claim, wanted)
+                own = checked(items.get("certificate", ""), items.get("key", ""))
+                if own.covers(host) and own.expires_ns > self._context.clock.wall_ns():
+                    return Served(wanted, wanted, own.pair, own.expires_ns, copy_id=copy_id)
+                raise InvalidInput(
+                    "the certificate " + ("has expired" if own.covers(host) else f"is not valid for {host}")
+                )
+            except InvalidInput as error:
+                problem = f"variable {wanted}: {error.message}"
+            if items is not None and (last := self._stored(copy_id))[0] is not None:
+                return Served(wanted, wanted, *last, f"{problem}; the previous one stays in use")
+        for source in (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER):
+            pair, expires_ns = self._stored(f"{source}/{host}")
+            if pair is not None:
+                return Served(wanted, source, pair, expires_ns, problem)
+        return Served(wanted, problem=problem)
+
+    def _credentials(self, claim: Claim) -> tuple[str, ...]:
+        path = claim.route.basic_auth
+        try:
+            users = self._items(claim, path)
+            if any(
+                not each or each.startswith(("$2a$", "$2b$", "$2y$", "$apr1$")) for each in users.values()
+            ):
+                raise InvalidInput("each item must be a password, and neither empty nor a hash")
+        except InvalidInput as error:
+            self.problems[claim.route.id] = (
+                f"all requests are refused, because of variable {path}: {error.message}"
+            )
+            return ()
+        return tuple(f"Basic {b64encode(':'.join(each).encode()).decode()}" for each in sorted(users.items()))
+
+    def _items(self, claim: Claim, path: str) -> dict[str, str]:
+        """Raises: InvalidInput."""
+        key = claim.namespace or "default", path
+        self._variables.add(key)
+        variable = self._context.state.variables.get(*key)
+        workload = Workload(
+            namespace=claim.namespace, job_id=claim.job_id, group=claim.group, task=claim.task
+        )
+        if variable is None or (
+            claim.job_id and not self._rights(workload).has_variable("read-variables", *key, variable.jobs)
+        ):
+            raise InvalidInput(
+                f"it does not exist, or the job may not read it; see `encamp var put -job {claim.job_id or 'JOB'}`"
+            )
+        return self._encrypter.open(variable).items
+
+    # the ingress nodes
+
+    def is_approved(self, node: Node) -> bool:
+        """A development agent has no other nodes than its own."""
+        return self._server.dev or self._context.state.routes.is_approved(node)
+
+    def heard(self, node_id: str, report: IngressReport, wait_s: float) -> None:
+        now_s = self._context.clock.mono_s()
+        self._reports[node_id] = report, now_s + wait_s + _LATE_S
+        if report.version == self.config_version:
+            self._behind.pop(node_id, None)
+        elif node_id not in self._behind or self._behind[node_id][1] != report.version:
+            self._behind[node_id] = now_s, report.version
+
+    def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
+        """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""
+        claim = backend.claim
+        row = self._context.state.table("failing_routes").get((claim.namespace, claim.job_id))
+        stored = row.routes.get(claim.route.id) if row is not None else None
+        job = self._context.state.job(claim.namespace, claim.job_id)
+        deployment = self._context.state.latest_deployment(claim.namespace, claim.job_id)
+        is_deploying = deployment is not None and deployment.active
+        return current_failure(
+            backend, reports, stored, job.version if job else 0, is_deploying, self._context.clock.now_ns()
+        )
+
+    def is_stuck(self, node_id: str) -> bool:
+        """Whether the node has kept an outdated configuration for longer than loading one takes."""
+        return node_id in self._behind and self._context.clock.mono_s() > self._behind[node_id][0] + _LOAD_S
+
+    @property
+    def is_new(self) -> bool:
+        """Nodes may not have found this leader yet."""
+        return self._context.clock.mono_s() < self._began_s + 2 * _LATE_S
+
+    def nodes(self) -> list[tuple[Node, IngressReport | None]]:
+        """The nodes that are approved or ask for routes, with their current reports."""
+        state, now_s = self._context.state, self._context.clock.mono_s()
+        self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
+        self._behind = {id_: each for id_, each in self._behind.items() if id_ in self._reports}
+        nodes = filter(None, map(state.node, sorted({*state.routes.settings.approved, *self._reports})))
+        return [(each, self._reports[each.id][0] if each.id in self._reports else None) for each in nodes]

@@ -1,0 +1,322 @@
+"""Says whether routes and ingress nodes work, and why not. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+
+from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
+from daemon.health.job_health import Assessment
+from daemon.model.addresses import is_loopback
+from daemon.model.alert import Alert
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobPhase
+from daemon.model.ingress import CHALLENGE_PATH, REJECTED_CERTIFICATE, HostCertificate, IngressReport
+from daemon.model.job import Job
+from daemon.model.node import Node
+from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
+from daemon.server.controllers.ingress.backends import Backend, address_of, hanging_addresses
+from daemon.server.controllers.ingress.failures import error_share
+from daemon.server.controllers.ingress.routes import RouteController
+from daemon.state.job_index import JobKey
+from daemon.state.state import State
+
+_DAY_NS = 86400 * NS_PER_S
+#: nobody renews the certificate of a variable but its owner.
+_WARNING_NS = 14 * _DAY_NS
+_NO_NODE = "there is no ingress node; enable client.ingress on a node, and run `encamp ingress approve NODE`"
+_NO_ACCOUNT = (
+    "browsers will warn until an operator runs `encamp ingress acme`, or they trust `encamp ingress ca`"
+)
+
+
+def route_warnings(state: State, job: Job) -> Iterator[str]:
+    for claim in job.claims:
+        for other in state.routes.others(claim):
+            if NO_TLS != claim.route.tls != other.route.tls != NO_TLS:
+                first = min(claim.route, other.route, key=lambda each: each.id)
+                yield f"job {other.job_id!r} has another tls for {first.host}; that of the route {first.id} is used"
+
+
+def _instances(backend: Backend) -> int:
+    """Those that get the route's requests."""
+    return sum(bool(backend.claim.route.canary_percent) or not each.is_canary for each in backend.upstreams)
+
+
+def _alert(claim: Claim, name: str, summary: str, *, is_critical: bool) -> Alert:
+    return Alert(
+        id=f"route/{name}",
+        summary=summary,
+        critical=is_critical,
+        namespace=claim.namespace,
+        job_id=claim.job_id,
+        details=(f"See `encamp route status {shlex.quote(claim.route.id)}`.",),
+    )
+
+
+class Status:
+    """The picture at one moment. `now_ns` is the time of day."""
+
+    def __init__(self, state: State, routes: RouteController, now_ns: int) -> None:
+        routes.refresh()
+        self._state = state
+        self._view = state.routes
+        self._routes = routes
+        self._now_ns = now_ns
+        known = routes.nodes()
+        self.nodes = sorted((self._node(*each) for each in known), key=lambda each: each.name)
+        self._public_ports = {node.id: report.public_ports for node, report in known if report}
+        self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
+
+    @property
+    def is_broken(self) -> bool:
+        """There are approved ingress nodes, and none of them works."""
+        approved = [node for node in self.nodes if node.approved]
+        return bool(approved) and all(node.problem for node in approved)
+
+    def _node(self, node: Node, report: IngressReport | None) -> IngressNode:
+        approved = self._routes.is_approved(node)
+        if not approved:
+            problem = f"it is not approved; run `encamp ingress approve {node.name}`"
+        elif node.lost:
+            problem = f"it is {node.status}"
+        elif report is None:
+            problem = (
+                "" if self._routes.is_new else "its agent does not respond, or does not enable client.ingress"
+            )
+        elif self._routes.is_stuck(node.id):
+            problem = report.problem or "it does not load the current routes; see the log of its agent"
+        else:
+            problem = report.problem
+        return IngressNode(
+            id=node.id,
+            name=node.name,
+            address=address_of(node),
+            approved=approved,
+            http_port=report.http_port if report else 0,
+            https_port=report.https_port if report else 0,
+            current=report is not None and report.version == self._routes.config_version,
+            problem=problem,
+        )
+
+    def _certificate(self, host: str) -> CertificateStatus:
+        served, next_ns = self._routes.served[host], 0
+        problem, left_ns = served.problem, served.expires_ns - self._now_ns
+        if served.wanted == ACME and self._view.settings.acme is not None:
+            row = self._view.certificates.get(f"{ACME}/{host}") or HostCertificate(id="")
+            problem, next_ns = row.attempts.problem, row.attempts.next_ns or row.renew_ns
+            if not problem and row.chain and left_ns < (row.expires_ns - row.renew_ns) // 2:
+                problem = "its renewal is overdue; see `encamp ingress status`"
+        elif served.wanted == ACME and served.source != ACME:
+            problem = _NO_ACCOUNT
+        elif (served.source == ACME or served.source not in ("", *TLS_MODES)) and left_ns < _WARNING_NS:
+            problem = problem or (
+                "it has expired"
+                if left_ns < 0
+                else "it expires within two weeks, and is not renewed automatically"
+            )
+        return CertificateStatus(
+            source=served.source,
+            expires=served.expires_ns // NS_PER_S,
+            problem=problem,
+            next_attempt=next_ns // NS_PER_S,
+        )
+
+    def route(self, backend: Backend) -> RouteStatus:
+        claim, route = backend.claim, backend.claim.route
+        nodes = [each for each in self.nodes if each.approved] or self.nodes
+        working = [each for each in nodes if not each.problem]
+        instances = _instances(backend)
+        fatal = [] if nodes else [_NO_NODE]
+        if not instances and not claim.redirect_to:
+            fatal.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
+        fatal += filter(None, [self._routes.problems.get(route.id)])
+        problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
+        problems += [f"ingress node {name}: {each.warning}" for name, each in self._reports if each.warning]
+        problems += self._unreachable(backend)
+        problems += self._hanging(backend)
+        problems += self._without_effect(backend)
+        reports = [report for _, report in self._reports]
+        failure = self._routes.failure_of(backend, reports) if instances else None
+        if failure is not None:
+            problems.append(f"{failure.text}; see `encamp job logs -stderr {shlex.quote(claim.job_id)}`")
+        is_pending, certificate = not all(each.current for each in working), None
+        is_down = bool(fatal) or not working or (failure is not None and failure.is_total)
+        if route.tls != NO_TLS:
+            certificate = self._certificate(route.host)
+            problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
+            is_down |= bool(self.certificate_fault(route))
+            is_awaited = (
+                not certificate.problem and certificate.source != self._routes.served[route.host].wanted
+            )
+            is_pending |= is_awaited or not certificate.source
+        return RouteStatus(
+            id=route.id,
+            url=self._url(route, working or nodes),
+            status="unavailable"
+            if is_down
+            else "pending"
+            if is_pending
+            else "degraded"
+            if problems
+            else "ready",
+            route=route,
+            namespace=claim.namespace,
+            job_id=claim.job_id,
+            service=claim.service,
+            redirect_to=claim.redirect_to,
+            instances=instances,
+            certificate=certificate,
+            requests_per_second=round(
+                sum((each.rates or {}).get(route.id, 0) for _, each in self._reports), 1
+            ),
+            error_percent=round(100 * error_share(route.id, reports), 1),
+            problems=tuple(problems),
+            errors=tuple(
+                f"{name}: {each.errors[route.id]}" for name, each in self._reports if route.id in each.errors
+            ),
+        )
+
+    def _url(self, route: Route, nodes: list[IngressNode]) -> str:
+        scheme, usual = ("http", 80) if route.tls == NO_TLS else ("https", 443)
+        ports = []
+        for node in nodes:
+            http_port, https_port = self._public_ports.get(node.id) or (node.http_port, node.https_port)
+            ports.append(http_port if route.tls == NO_TLS else https_port)
+        port = min(filter(None, ports), default=usual)
+        authority = route.host if port == usual else f"{route.host}:{port}"
+        return f"{scheme}://{authority}{route.path}"
+
+    def _without_effect(self, backend: Backend) -> Iterator[str]:
+        route = backend.claim.route
+        if route.canary_percent and backend.omits_canaries:
+            yield (
+                "its canaries get no requests despite canary_percent, because this version also changes strip_path, "
+                "protocol or the network mode; test them at their own addresses before you promote them"
+            )
+        if route.sticky or not route.redirect_http:
+            for name, report in self._reports:
+                if report.public_ports is None:
+                    yield f"ingress node {name} ignores sticky and redirect_http; upgrade it"
+        if f"{route.path}/" == CHALLENGE_PATH and self._view.settings.acme is not None:
+            others = (backend.claim.route for backend in self._routes.backends.values())
+            if any(other.host == route.host and other.tls == ACME for other in others):
+                yield f'it gets no challenges, because a route of {route.host} has tls = "acme"; choose another tls'
+
+    def _hanging(self, backend: Backend) -> list[str]:
+        claim = backend.claim
+        reported = hanging_addresses(backend, (report for _, report in self._reports))
+        if not reported:
+            return []
+        return [
+            f"{len(reported)} of {len(backend.upstreams)} instances pass their checks but respond to no request "
+            f"({', '.join(sorted(reported)[:3])}); run `encamp job restart {shlex.quote(claim.job_id)}`, and add an "
+            "HTTP check with check_restart"
+        ]
+
+    def of_job(self, job: Job) -> Iterator[tuple[str, RouteStatus]]:
+        """The job's routes, each with the name of its group."""
+        for backend in self._routes.backends.values():
+            if (backend.claim.namespace, backend.claim.job_id) == job.key:
+                yield backend.claim.group, self.route(backend)
+
+    def _unreachable(self, backend: Backend) -> list[str]:
+        id_ = backend.claim.route.id
+        local = {each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)}
+        if local and any(local != {node.id} for node in self.nodes if not node.problem):
+            return ["an instance has a loopback address, which the other ingress nodes cannot reach"]
+        names = [
+            name
+            for name, each in self._reports
+            if id_ in each.failing and "dial tcp" in each.errors.get(id_, "")
+        ]
+        text = f"{', '.join(names)} cannot connect to its healthy instances; open the dynamic ports in the firewall"
+        return [text] if names and backend.upstreams else []
+
+    def alerts(self, healths: Mapping[JobKey, Assessment]) -> Iterator[Alert]:
+        """A lost node has an alert of its own."""
+        backends = self._routes.backends
+        approved = [node for node in self.nodes if node.approved]
+        if backends and not self._routes.is_new and not approved:
+            yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
+        for node in approved:
+            if backends and node.problem and not node.problem.startswith("it is "):
+                yield Alert(
+                    id=f"node/{node.name}/ingress",
+                    summary=f"ingress node {node.name}: {node.problem}",
+                    critical=True,
+                    node_id=node.id,
+                    details=("See `encamp ingress status`.",),
+                )
+        working = {node.name: node.id for node in approved if not node.problem}
+        for name, report in self._reports:
+            if report.warning and name in working:
+                summary = f"ingress node {name}: {report.warning}"
+                yield Alert(id=f"node/{name}/ingress", summary=summary, node_id=working[name])
+        is_unserved = self.is_broken or not (approved or self._routes.is_new)
+        for backend in backends.values():
+            health = healths.get((backend.claim.namespace, backend.claim.job_id))
+            yield from self._alerts_of(backend, health, is_unserved=is_unserved)
+        # an instance has one alert, however many routes lead to it
+        hanging: dict[str, Claim] = {}
+        for id_ in sorted(backends):
+            for text in self._hanging(backends[id_]):
+                hanging.setdefault(text, backends[id_].claim)
+        for text, claim in hanging.items():
+            yield _alert(
+                claim, f"{claim.route.id}/hanging", f"route {claim.route.id}: {text}", is_critical=False
+            )
+        claims = {each.claim.route.host: each.claim for each in backends.values()}
+        for host, served in self._routes.served.items():
+            if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
+                expired = " has expired" if 0 < served.expires_ns < self._now_ns else ""
+                is_critical = served.source != served.wanted or served.expires_ns < self._now_ns + 3 * _DAY_NS
+                summary = f"the certificate of {host}{expired}: {problem}"
+                yield _alert(claims[host], f"{host}/certificate", summary, is_critical=is_critical)
+
+    def _alerts_of(
+        self, backend: Backend, health: Assessment | None, *, is_unserved: bool
+    ) -> Iterator[Alert]:
+        claim, id_ = backend.claim, backend.claim.route.id
+        if problem := self._routes.problems.get(id_):
+            yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
+        for text in self._unreachable(backend):
+            yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
+        if problem := self._unavailability(backend, health, is_unserved=is_unserved):
+            yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
+        if _instances(backend) and (
+            failure := self._routes.failure_of(backend, [report for _, report in self._reports])
+        ):
+            yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
+
+    def _unavailability(self, backend: Backend, health: Assessment | None, *, is_unserved: bool) -> str:
+        claim = backend.claim
+        if not (_instances(backend) or claim.redirect_to):
+            return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
+        if is_unserved:
+            return "has no working ingress node"
+        return self.certificate_fault(claim.route)
+
+    def certificate_fault(self, route: Route) -> str:
+        """Why clients reject it, as the end of a sentence about the route; "" if they have no reason."""
+        if route.tls == NO_TLS:
+            return ""
+        served = self._routes.served[route.host]
+        is_replaced = served.source != served.wanted and bool(served.problem)
+        if 0 < served.expires_ns < self._now_ns or (is_replaced and "expired" in served.problem):
+            return "has an expired certificate"
+        if is_replaced and served.source != ACME:
+            return "lacks its own certificate, so clients reject it"
+        for name, report in self._reports:
+            if report.errors.get(route.id) == REJECTED_CERTIFICATE:
+                return f"has a certificate that the Caddy of {name} cannot use"
+        return ""
+
+    def _is_wanted(self, claim: Claim, health: Assessment) -> bool:
+        """Whether the route should have an instance now. One that a deployment adds has none until it is through."""
+        job = self._state.job(claim.namespace, claim.job_id)
+        if job is None or job.running_group(claim.group) is None:
+            return False
+        return health.is_down or (
+            health.available > 0 and not health.expected and health.phase is JobPhase.STEADY
+        )

@@ -1,0 +1,92 @@
+"""The controller of variable locks: releases those whose holder has stopped renewing.
+
+Theory: the state says who holds a lock. Only the leader knows when the holder renewed it last, so that renewals cost no
+log entry. A new leader gives every holder a full time from its own start. A lock ends after twice its ttl and its
+delay: by then its holder has noticed that it lost the servers, and has stopped its work.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.variable import SealedVariable, VariableLock
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.state.changes import Changes
+from daemon.state.commands.variables import VariableRelease
+
+log = logging.getLogger("encamp.variables")
+
+Key = tuple[str, str]
+_RETRY_S = 5.0
+
+
+class Locks(Controller):
+    """Releases locks that have expired."""
+
+    topics = ("variables",)
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        #: variable -> (id of its lock, when that ends).
+        self._ends: dict[Key, tuple[str, float]] = {}
+
+    def reset(self) -> None:
+        """Give every holder a full time."""
+        self._ends.clear()
+        for variable in self._context.state.variables.below(""):
+            self._follow(variable.key, variable)
+
+    def observe(self, changes: Changes) -> None:
+        """Follow locks that were acquired and released."""
+        for key in changes.keys_of("variables"):
+            self._follow(key, self._context.state.variables.get(*key))
+
+    def _follow(self, key: Key, variable: SealedVariable | None) -> None:
+        if variable is None or variable.lock is None:
+            self._ends.pop(key, None)
+        elif key not in self._ends or self._ends[key][0] != variable.lock.id:
+            self._start(key, variable.lock)
+
+    def _start(self, key: Key, lock: VariableLock) -> None:
+        lasts_s = (2 * lock.ttl_ns + lock.lock_delay_ns) / NS_PER_S
+        self._ends[key] = (lock.id, self._context.clock.mono_s() + lasts_s)
+        self.wake()
+
+    def renew(self, namespace: str, path: str, lock_id: str) -> None:
+        """Count from now on. Raises: NotFound, Conflict."""
+        variable = self._context.state.variables.get(namespace, path)
+        if variable is None or variable.lock is None:
+            raise NotFound(f"the variable {path!r} is not locked any more")
+        if variable.lock.id != lock_id:
+            raise Conflict(f"the variable {path!r} is locked by somebody else now")
+        self._start(variable.key, variable.lock)
+
+    async def reconcile(self) -> float | None:
+        """Release the locks that have expired."""
+        mono_s = self._context.clock.mono_s
+        for key, (lock_id, end_s) in list(self._ends.items()):
+            if end_s <= mono_s():
+                await self._release(key, lock_id)
+        return min((end_s - mono_s() for _, end_s in self._ends.values()), default=None)
+
+    async def _release(self, key: Key, lock_id: str) -> None:
+        namespace, path = key
+        command = VariableRelease(
+            time_ns=self._context.clock.now_ns(),
+            namespace=namespace,
+            path=path,
+            lock_id=lock_id,
+            expired=True,
+        )
+        try:
+            await self._context.propose(command)
+        except NotFound:
+            self._ends.pop(key, None)
+        except EncampError as error:
+            log.warning("the lock on variable %s/%s is released later: %s", namespace, path, error)
+            self._ends[key] = (lock_id, self._context.clock.mono_s() + _RETRY_S)
+        else:
+            log.info("the lock on variable %s/%s has expired: its holder did not renew it", namespace, path)

@@ -1,0 +1,93 @@
+"""The controller of multiregion jobs: polls the other regions while a rollout is open, and advances this one's part."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+
+from daemon.api.rollouts import ROLLOUT_PHASES, RolloutPhasesRequest
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.job_kinds import is_parent
+from daemon.model.rollout import Phase, Rollout
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.launches.periodic import next_ns
+from daemon.server.controllers.multiregion.rules import ABSENT, SILENT, Step, next_step, own_step
+from daemon.server.routing.to_region import RegionRouter
+from daemon.state.changes import Changes
+from daemon.state.commands.deployments import RolloutAdvance
+
+POLL_S = 1.0
+_CALL_S = 5.0
+
+
+class RolloutController(Controller):
+    """Advances the open rollouts."""
+
+    topics = ("rollouts",)
+    log = logging.getLogger("encamp.multiregion")
+    failure = "advancing a multiregion deployment failed and will be retried"
+
+    def __init__(self, context: ServerContext, regions: RegionRouter) -> None:
+        super().__init__(context)
+        self._regions = regions
+
+    def observe(self, changes: Changes) -> None:
+        """Begin with a new rollout at once."""
+        if "rollouts" in changes.tables:
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        """Ask each region once about all open rollouts."""
+        state, own = self._context.state, self._context.region
+        rows = sorted(
+            (each for each in state.table("rollouts").values() if each.is_open), key=lambda each: each.key
+        )
+        names = sorted({name for row in rows for name in row.multiregion.names} - {own})
+        answers = dict(
+            zip(names, await asyncio.gather(*(self._ask(name, rows) for name in names)), strict=True)
+        )
+        for row in rows:
+            others = {
+                name: SILENT if found is None else found.get(row.id, ABSENT)
+                for name, found in answers.items()
+            }
+            step = Step(Phase.FAILED, "this region was renamed")
+            if own in row.multiregion.names:
+                step = next_step(row, own, own_step(state, row), others)
+            if step != (row.phase, row.description):
+                # the rollout was replaced while the others were asked
+                with suppress(Conflict):
+                    await advance(self._context, row, step)
+        return POLL_S if rows else None
+
+    async def _ask(self, region: str, rows: list[Rollout]) -> dict[str, Phase] | None:
+        asked = tuple((*row.key, row.id) for row in rows if region in row.multiregion.names)
+        try:
+            request = RolloutPhasesRequest(rollouts=asked)
+            return (await self._regions.call(region, ROLLOUT_PHASES, request, timeout_s=_CALL_S)).phases
+        except EncampError as error:
+            self.log.debug("region %s does not report its progress: %s", region, error)
+            return None
+
+
+async def advance(context: ServerContext, row: Rollout, step: Step) -> int:
+    """Propose a step. Returns its index. Raises: Conflict, when the rollout has changed."""
+    starts = row.phase is Phase.PENDING and step.phase is Phase.RUNNING
+    job = row.job if starts else context.state.job(*row.key)
+    evaluation = None
+    if job is not None and not is_parent(job) and (starts or step.phase in (Phase.SUCCESSFUL, Phase.FAILED)):
+        evaluation = context.evaluation(job, Trigger.JOB_REGISTER if starts else Trigger.DEPLOYMENT_WATCHER)
+    command = RolloutAdvance(
+        time_ns=context.clock.now_ns(),
+        namespace=row.namespace,
+        job_id=row.job_id,
+        modify_index=row.modify_index,
+        phase=step.phase,
+        description=step.description,
+        evaluation=evaluation,
+        next_launch_ns=next_ns(job, None, context.clock.wall_ns()) if starts and job is not None else 0,
+    )
+    return (await context.propose(command)).index

@@ -1,0 +1,162 @@
+"""The controller of quarantine: counts reported failures, and marks nodes as `rules.py` decides.
+
+Theory: an allocation counts if its node reports it as failed while the servers want it to run; a stopped one does not
+count. The scores are only in memory. At the start, and after a snapshot was installed, they are computed from the
+failures that the state still contains. The controller checks the nodes after a failure, when nodes or settings change,
+and every INTERVAL_S.
+"""
+
+from __future__ import annotations
+
+import logging
+
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, DesiredStatus
+from daemon.model.errors import EncampError
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
+from daemon.model.scheduler_config import OFF, QuarantineConfig
+from daemon.scheduler.reconcile.reschedule import fail_time_ns
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.quarantine.rules import Marks, step, without_jobs
+from daemon.server.controllers.quarantine.scores import FailureScores, JobKey
+from daemon.server.nodes import evals
+from daemon.state.changes import Changes
+from daemon.state.commands import NodesQuarantine
+
+log = logging.getLogger("encamp.quarantine")
+
+#: longest time between two passes.
+INTERVAL_S = 10.0
+#: failures that are this many half-lives old are not read at the start: less than FADED is left of them.
+_REMEMBERED = 6
+
+
+class QuarantineController(Controller):
+    """Counts failures, and quarantines and releases nodes."""
+
+    topics = ("allocs", "nodes", "settings")
+    log = log
+    failure = "updating the quarantine of nodes failed and will be retried"
+    pause_s = 0.2
+    retry_s = INTERVAL_S
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        self._marked: set[str] = set()
+        #: nodes that changed since the last check; None: any may have changed, or the settings have.
+        self._changed: set[str] | None = None
+        self.scores = FailureScores(self._config.half_life_ns)
+
+    @property
+    def _config(self) -> QuarantineConfig:
+        return self._context.state.scheduler_config.quarantine
+
+    def failed_on(self, job: Job, now_ns: int) -> dict[str, float]:
+        """Node id -> how much the job's failures on that node count; for the scheduler."""
+        if self._config.mode == OFF:
+            return {}
+        return self.scores.of_job((job.namespace, job.parent_id or job.id), now_ns)
+
+    # ---- following the state ----
+
+    def observe(self, changes: Changes) -> None:
+        """Count failures; forget what happened on nodes that left or were pardoned."""
+        for before, after in changes.nodes:
+            if after is not None and self._changed is not None and after.serving:
+                self._changed.add(after.id)
+            if after is not None and after.quarantine is not None:
+                self._marked.add(after.id)
+            elif before is not None:
+                self._marked.discard(before.id)
+            if after is None and before is not None:
+                self.scores.forget_node(before.id)
+            elif after is not None and before is not None and after.pardoned_at_ns != before.pardoned_at_ns:
+                self.scores.forget_node(after.id)
+        for old, new in changes.allocs:
+            if new is not None and _is_failure(old, new):
+                self._count(new, changes.time_ns)
+                self.wake()
+        if "settings" in changes.tables:
+            self._changed = None
+        if "settings" in changes.tables or (changes.nodes and (self._marked or len(self.scores))):
+            self.wake()
+
+    def reset(self) -> None:
+        """Read the whole state."""
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        self.scores = FailureScores(self._config.half_life_ns)
+        self._marked = {node.id for node in state.nodes() if node.quarantine is not None}
+        for alloc in state.failed_since(now_ns - _REMEMBERED * self.scores.half_life_ns):
+            # an allocation that was stopped and not replaced has failed while it was ending: it does not count
+            if alloc.desired_status == DesiredStatus.RUN or alloc.next_allocation:
+                self._count(alloc, fail_time_ns(alloc))
+        self._changed = None
+
+    def _count(self, alloc: Allocation, time_ns: int) -> None:
+        node = self._context.state.node(alloc.node_id)
+        if node is not None and time_ns > node.pardoned_at_ns:
+            self.scores.add(node.id, self._key(alloc), time_ns)
+
+    def _key(self, alloc: Allocation) -> JobKey:
+        job = self._context.state.job(alloc.namespace, alloc.job_id)
+        return (alloc.namespace, job.parent_id if job is not None and job.parent_id else alloc.job_id)
+
+    # ---- marking ----
+
+    async def reconcile(self) -> float:
+        """Check the nodes that may have to be quarantined or released."""
+        try:
+            await self._mark()
+        except EncampError:
+            # the list of nodes to check was cleared, so all nodes are checked again
+            self._changed = None
+            raise
+        return INTERVAL_S
+
+    async def _mark(self) -> None:
+        state, now_ns, config = self._context.state, self._context.clock.now_ns(), self._config
+        if config.half_life_ns != self.scores.half_life_ns:
+            self.scores.retune(config.half_life_ns, now_ns)
+        self.scores.prune(now_ns)
+        changed, self._changed = self._changed, set()
+        touched = self.scores.take_touched()
+        if not (self._marked or touched or (len(self.scores) and changed != set())):
+            return
+        only = None if changed is None else changed | touched
+        spaces = filter(None, map(state.scopes.namespace, state.scopes.namespaces()))
+        restricted = {each.name for each in spaces if each.restricted}
+        marks = step(state.nodes(), self.scores, config, now_ns, only, restricted)
+        if not marks:
+            return
+        for node_id, mark in sorted(marks.items()):
+            if mark is None:
+                log.info("node %s: no quarantine any more", node_id)
+            else:
+                log.warning("node %s: %s (%s)", node_id, mark.reason, mark.held_back or "quarantined")
+        if len(state.scopes.namespaces()) > 1:
+            # whoever may read nodes must not learn the jobs of other teams; the log has them
+            marks = {id_: mark and without_jobs(mark) for id_, mark in marks.items()}
+        await self._context.propose(
+            NodesQuarantine(time_ns=now_ns, marks=marks, evaluations=self._for_released(marks))
+        )
+
+    def _for_released(self, marks: Marks) -> tuple[Evaluation, ...]:
+        """Evaluations of the system jobs for nodes that accept new work again."""
+        made: dict[JobKey, Evaluation] = {}
+        for node_id, mark in marks.items():
+            node = self._context.state.node(node_id)
+            if node is not None and node.quarantined and (mark is None or mark.held_back):
+                for evaluation in evals.for_system_jobs(self._context, node):
+                    made.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
+        return tuple(made.values())
+
+
+def _is_failure(before: Allocation | None, after: Allocation) -> bool:
+    """True when it has just failed, and the servers had not stopped it."""
+    return (
+        after.client_status == ClientStatus.FAILED
+        and (before is None or before.client_status != ClientStatus.FAILED)
+        and after.desired_status == DesiredStatus.RUN
+    )

@@ -1,0 +1,123 @@
+"""The controller of rebalancing: plans in a thread, and applies what `rules.py` decides."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection
+
+from daemon.fleet.fleet import Fleet
+from daemon.model.enums import Trigger
+from daemon.model.errors import Unavailable
+from daemon.model.job import Job
+from daemon.model.rebalance import EVEN, REPAIR, Move, Rebalance, RebalancePlan
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.state.changes import Changes
+from daemon.state.commands import RebalanceStart, RebalanceStep
+from daemon.state.state import State
+from plugins.loops import keep_running
+
+#: the time between two steps of a rebalance, and between two automatic plans.
+STEP_S, AUTO_S = 0.5, 300.0
+
+
+class RebalanceController(Controller):
+    """Advances the stored rebalance, and starts automatic ones."""
+
+    topics = ("rebalance",)
+    log = logging.getLogger("encamp.rebalance")
+    failure = "rebalancing failed and will be retried"
+    pause_s = 0.1
+
+    def __init__(self, context: ServerContext) -> None:
+        super().__init__(context)
+        self._planning: asyncio.Future[RebalancePlan] | None = None
+        # a new leader does not know yet which nodes are alive
+        self._due_s = context.clock.mono_s() + AUTO_S
+
+    def observe(self, changes: Changes) -> None:
+        """A new setting takes effect at once."""
+        if "rebalance" in changes.tables:
+            if not changes.keys_of("rebalance"):
+                self._due_s = 0.0
+            self.wake()
+
+    async def plan(
+        self, goals: Collection[str], max_moves: int, *, is_automatic: bool = False
+    ) -> RebalancePlan:
+        """Plan on a copy of the state. Raises: Unavailable while another plan is made, which bounds the memory."""
+        from daemon.scheduler.rebalance.planner import plan_rebalance
+
+        if self._planning is not None and not self._planning.done():
+            raise Unavailable("the leader is planning another rebalance", busy=True, retry_after_s=2)
+        snapshot, now_ns = self._context.state.snapshot(), self._context.clock.now_ns()
+
+        def work() -> RebalancePlan:
+            return plan_rebalance(
+                State.restore(snapshot.pieces()), goals, now_ns, max_moves, is_automatic=is_automatic
+            )
+
+        self._planning = asyncio.get_running_loop().run_in_executor(None, work)
+        return await asyncio.shield(self._planning)
+
+    def unmet_spreads(self, job: Job, fleet: Fleet) -> list[str]:
+        """The groups of a job whose `spread` a rebalance would improve."""
+        if job.stop or not job.has_spreads:
+            return []
+        from daemon.scheduler.rebalance.spreads import unmet_spreads
+
+        return unmet_spreads(self._context.state, fleet, job, self._context.clock.now_ns())
+
+    async def run(self) -> None:
+        """A fault in an automatic plan must not end the server."""
+        await keep_running("rebalancing", super().run)
+
+    async def reconcile(self) -> float | None:
+        """Take the next step, or make the next automatic plan."""
+        state, clock = self._context.state, self._context.clock
+        row, auto = state.table("rebalance").get(""), state.table("auto_rebalance").get("")
+        if row is not None and row.moves:
+            await self._step(row)
+            return STEP_S
+        if auto is None or not auto.moves_per_hour:
+            return None
+        if clock.mono_s() >= self._due_s:
+            self._due_s = clock.mono_s() + AUTO_S
+            await self._start()
+        return max(0.0, self._due_s - clock.mono_s())
+
+    async def _start(self) -> None:
+        from daemon.server.controllers.rebalance.rules import budget, pause
+
+        state, clock = self._context.state, self._context.clock
+        if pause(state, clock.now_ns()):
+            return
+        plan = await self.plan((REPAIR, EVEN), budget(state, clock.now_ns()), is_automatic=True)
+        if moves := tuple(Move(alloc_id=each.alloc_id, node_id=each.node_id) for each in plan.moves):
+            await self._context.propose(
+                RebalanceStart(time_ns=clock.now_ns(), moves=moves, is_automatic=True)
+            )
+            self.log.info("automatic rebalance started: %d moves", len(moves))
+
+    async def _step(self, row: Rebalance) -> None:
+        from daemon.server.controllers.rebalance.rules import step
+
+        context = self._context
+        found = step(context.state, row, context.clock.now_ns())
+        if not (found.begin or found.ended):
+            return
+        jobs = filter(None, (context.state.job(*key) for key in found.jobs))
+        await context.propose(
+            RebalanceStep(
+                time_ns=context.clock.now_ns(),
+                create_index=row.create_index,
+                begin=tuple(found.begin),
+                ended=found.ended,
+                failure=found.failure,
+                # released clients cannot decode a new trigger
+                evaluations=tuple(context.evaluation(job, Trigger.ALLOC_STOP) for job in jobs),
+            )
+        )
+        if found.failure:
+            self.log.warning("the rebalance has failed: %s", found.failure)

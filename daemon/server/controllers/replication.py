@@ -1,0 +1,246 @@
+"""Copies the objects that all regions share, such as namespaces and policies, from the authoritative region.
+
+Theory: the leader of every other region keeps one blocking query open there. An answer has the keys of all shared rows,
+and the rows that have changed since the last complete pass. The leader writes the differences with the usual commands,
+so their rules hold: a namespace that is in use here stays until it is not. Requests never wait for any of this.
+
+A region that was founded again is empty until its backup is restored, and copying that would delete everything here. So
+the leader remembers the cluster that it copies from. It follows another one only if that continues an earlier state, or
+if an operator agrees.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.resource import Resource
+from daemon.model.acl import CREATORS_SINCE, ParsedPolicy, as_kind
+from daemon.model.base import NS_PER_S, decode, encode
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
+from daemon.model.quota import QuotaSpec
+from daemon.model.server import AuthorityRecord
+from daemon.rpc.dispatch import Call
+from daemon.server.auth.methods import MethodStore
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.routing.to_region import RegionRouter
+from daemon.state import commands as c
+from daemon.state.commands.base import LEAP
+from daemon.state.commands.resources import delete_command
+from daemon.state.state import State
+
+log = logging.getLogger("encamp.replication")
+
+#: the kinds that only the authoritative region writes, and tokens, of which that is true for the global ones.
+_SHARED = tuple(each for each in api.RESOURCES if each.put.is_shared or each is api.TOKENS)
+#: what an answer depends on.
+TOPICS = tuple(dict.fromkeys(each.topic for each in _SHARED))
+#: the longest wait for a change, and so the interval at which refused deletions are tried again.
+WAIT_S = 30
+_WRITES_AT_ONCE = 256
+
+
+class Shared(NamedTuple):
+    """How the rows of one table are copied."""
+
+    #: of a row as it is sent.
+    row_type: type[Any]
+    put: Callable[[Any], Awaitable[object]]
+    delete: Callable[[str], Awaitable[object]]
+    #: from a stored row, which may contain ciphertext that only its own region can open.
+    sent: Callable[[Any], Any] = lambda row: row
+    is_shared: Callable[[Any], bool] = lambda row: True
+
+
+def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Shared]:
+    """By table name. A table comes after those that its rows refer to."""
+
+    def by(command: Callable[..., c.Command], field: str) -> Callable[[Any], Awaitable[object]]:
+        return lambda value: context.propose(command(time_ns=context.clock.now_ns(), **{field: value}))
+
+    def shared(resource: Resource[Any], put: Callable[[Any], Awaitable[object]], **more: Any) -> Shared:
+        def delete(key: str) -> Awaitable[object]:
+            return context.propose(delete_command(resource, key, context.clock.now_ns()))
+
+        return Shared(resource.row, put, delete, **more)
+
+    def at_our_level(put: Callable[[Any], Awaitable[object]]) -> Callable[[Any], Awaitable[object]]:
+        """The authoritative region may have been upgraded first."""
+
+        def put_readable(row: Any) -> Awaitable[object]:
+            if context.state.feature_level < CREATORS_SINCE:
+                row = replace(row, creators=())
+            return put(row)
+
+        return put_readable
+
+    methods = MethodStore(context, tokens)
+    put_quota = by(partial(c.QuotaUpsert, region=context.region), "quota")
+    own = {
+        api.QUOTAS: shared(api.QUOTAS, put_quota, sent=partial(as_kind, QuotaSpec)),
+        api.NODE_POOLS: shared(api.NODE_POOLS, by(c.NodePoolUpsert, "pool")),
+        api.NAMESPACES: shared(api.NAMESPACES, by(c.NamespaceUpsert, "namespace")),
+        api.POLICIES: shared(api.POLICIES, by(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
+        api.ROLES: shared(api.ROLES, by(c.RolePut, "role")),
+        api.AUTH_METHODS: shared(api.AUTH_METHODS, at_our_level(methods.put), sent=methods.open),
+        api.BINDING_RULES: shared(api.BINDING_RULES, at_our_level(by(c.BindingRulePut, "rule"))),
+        api.TOKENS: shared(
+            api.TOKENS, at_our_level(tokens.put), sent=tokens.open, is_shared=lambda row: row.global_
+        ),
+    }
+    return {
+        each.table: own.get(each) or shared(each, by(c.PLAIN_COMMANDS[each.table].put, "row"))
+        for each in _SHARED
+    }
+
+
+def is_shared_write(state: State, request: Any, call: Call) -> bool:
+    """Whether a request must be handled in the authoritative region."""
+    if call.operation is api.TOKEN_PUT:
+        return bool((state.acl.tokens.get(request.acl_token.accessor_id) or request.acl_token).global_)
+    if call.operation is api.TOKEN_DELETE:
+        return (token := state.acl.tokens.get(request.id)) is not None and token.global_
+    if isinstance(request, api.LoginRequest | api.AuthUrlRequest | api.CompleteAuthRequest):
+        method = state.acl.auth_methods.get(request.auth_method_name)
+        return method is not None and method.is_global
+    if call.operation is api.ACL_CHECK and request.enforce:
+        return api.OPERATIONS.get(request.operation, call.operation).is_shared
+    return call.operation.is_shared
+
+
+def _rows(state: State, name: str, shared: Shared) -> dict[str, Any]:
+    table = state.table(name)
+    return {table.key_of(row): row for row in table.values() if shared.is_shared(row)}
+
+
+def read_shared(state: State, tables: dict[str, Shared], after_index: int) -> api.SharedResponse:
+    """The answer of the authoritative region."""
+    if not state.restored_index <= after_index <= state.index:
+        after_index = 0
+    found = {}
+    for name, shared in tables.items():
+        rows = _rows(state, name, shared)
+        changed = {
+            key: encode(shared.sent(row)) for key, row in rows.items() if row.modify_index > after_index
+        }
+        found[name] = api.SharedTable(keys=tuple(rows), changed=changed)
+    return api.SharedResponse(
+        index=max(1, *map(state.table_index, TOPICS)),
+        tables=found,
+        cluster_id=state.cluster_id,
+        is_continued=state.index >= LEAP,
+    )
+
+
+class Replication(Controller):
+    """Runs only outside of the authoritative region."""
+
+    log = log
+    failure = "copying from the authoritative region failed and will be retried; the last copies stay in use"
+    retry_s = 2.0
+
+    def __init__(self, context: ServerContext, regions: RegionRouter, tokens: TokenStore) -> None:
+        super().__init__(context)
+        self._regions = regions
+        self._tables = shared_tables(context, tokens)
+        #: indexes of the authoritative region: of its last answer, and of the last one whose rows were all written.
+        self._seen = self._copied = 0
+        self._refused: set[str] = set()
+        #: as the state's record, while an older server cannot store that.
+        self._authority: AuthorityRecord | None = None
+
+    def reset(self) -> None:
+        """A restored backup may have older copies."""
+        self._seen = self._copied = 0
+
+    async def reconcile(self) -> float:
+        """Wait for a change there, and copy it."""
+        request = api.SharedRequest(
+            after_index=self._copied, min_query_index=self._seen, max_query_time_ns=WAIT_S * NS_PER_S
+        )
+        region = self._regions.authoritative
+        state_since = self._context.state.restored_index
+        answer = await self._regions.call(region, api.REGION_SHARED, request, timeout_s=WAIT_S + 15)
+        await self._check_authority(region, answer)
+        is_partial = request.after_index > self._copied
+        if is_partial or answer.index < self._seen or state_since != self._context.state.restored_index:
+            # one of the two regions has another state than the question assumed
+            self.reset()
+            return 0
+        known = [
+            (name, shared, answer.tables[name])
+            for name, shared in self._tables.items()
+            if name in answer.tables
+        ]
+        refused: set[str] = set()
+        # revocations first; a second round deletes what only the replaced rows still referred to
+        await self._delete(known, set())
+        for name, shared, theirs in known:
+            ours = _rows(self._context.state, name, shared)
+            rows = {key: decode(data, shared.row_type) for key, data in theirs.changed.items()}
+            new = [
+                row for key, row in rows.items() if key not in ours or not _same(shared.sent(ours[key]), row)
+            ]
+            await _write_all(shared.put, new, refused)
+        is_complete = not refused
+        await self._delete(known, refused)
+        for message in sorted(refused - self._refused):
+            log.warning("this region differs from region %s until this is resolved: %s", region, message)
+        self._seen, self._refused = answer.index, refused
+        self._copied = answer.index if is_complete else self._copied
+        return 0
+
+    async def _check_authority(self, region: str, answer: api.SharedResponse) -> None:
+        """Remember who has answered. Raises: Conflict, when that is a new and empty cluster; Unavailable."""
+        state = self._context.state
+        found = AuthorityRecord(
+            region=region, cluster_id=answer.cluster_id or self._regions.cluster_id(region)
+        )
+        if not found.cluster_id:
+            raise Unavailable(f"region {region!r} has not reported its cluster id yet")
+        can_store = state.feature_level >= c.AuthoritySet.since
+        known = state.table("copied_from").get("") or self._authority
+        if known is not None and known != found:
+            self.reset()
+            if known.region == region and not (answer.is_continued or answer.index >= LEAP):
+                raise Conflict(
+                    f"region {region!r} is now the new cluster {found.cluster_id} instead of {known.cluster_id}; "
+                    "restore its backup, or replace the copies here with its objects by running "
+                    f"`encamp region accept-authority -region {self._context.region}`"
+                )
+        if can_store and found != state.table("copied_from").get(""):
+            await self._context.propose(c.AuthoritySet(time_ns=self._context.clock.now_ns(), authority=found))
+        self._authority = None if can_store else found
+
+    async def _delete(self, known: list[tuple[str, Shared, api.SharedTable]], refused: set[str]) -> None:
+        for name, shared, theirs in reversed(known):
+            gone = _rows(self._context.state, name, shared).keys() - set(theirs.keys)
+            await _write_all(shared.delete, sorted(gone), refused)
+            if deleted := sorted(key for key in gone if key not in self._context.state.table(name)):
+                log.info("deleted from %s, as in the authoritative region: %s", name, ", ".join(deleted))
+
+
+async def _write_all(write: Callable[[Any], Awaitable[object]], values: list[Any], refused: set[str]) -> None:
+    """Note the writes that the state refuses. Raises: EncampError, when the log takes no writes."""
+    for at in range(0, len(values), _WRITES_AT_ONCE):
+        for result in await asyncio.gather(
+            *map(write, values[at : at + _WRITES_AT_ONCE]), return_exceptions=True
+        ):
+            if isinstance(result, Conflict | InvalidInput):
+                refused.add(result.message)
+            elif isinstance(result, BaseException):
+                raise result
+
+
+def _same(ours: Any, theirs: Any) -> bool:
+    return bool(
+        replace(ours, create_index=0, modify_index=0) == replace(theirs, create_index=0, modify_index=0)
+    )

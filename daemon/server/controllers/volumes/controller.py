@@ -1,0 +1,351 @@
+"""The controller of volume operations: begins scheduled backups and the moves of drains, and ends what is stuck."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+
+from msgspec.structs import replace
+
+from daemon.fleet.fleet import Fleet
+from daemon.model.base import NS_PER_S
+from daemon.model.disruption import BUDGET_SINCE, Disruption
+from daemon.model.enums import JobStatus, Trigger
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.evaluation import Evaluation
+from daemon.model.volume import (
+    BACKUP,
+    LISTING,
+    MOVE,
+    PAUSES_SINCE,
+    READY,
+    RESTORE,
+    Adoption,
+    DynamicVolume,
+    Step,
+    VolumeOperation,
+)
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.disruptions.grants import Grants
+from daemon.server.controllers.volumes import rules
+from daemon.server.controllers.volumes.found import successor
+from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
+from daemon.server.controllers.volumes.placement import is_current, lacks_identity, out_of_reach
+from daemon.server.controllers.volumes.replacements import unmet_dependency
+from daemon.server.controllers.volumes.repositories import Repositories, repository_of, stored_repository
+from daemon.state.changes import Changes
+from daemon.state.commands import (
+    BackupRepositoryUpdate,
+    RoomRelease,
+    VolumeOperationBegin,
+    VolumesPut,
+    VolumeStepEnd,
+    VolumeSwitch,
+)
+
+log = logging.getLogger("encamp.volumes")
+
+#: the longest time between two passes: while something is in progress, and while only backups are scheduled.
+_BUSY_S = 1.0
+_IDLE_S = 60.0
+#: how long after a switch its room stays reserved for jobs that something else keeps from starting.
+_RESERVED_S = 300.0
+#: how long a move waits for what its jobs depend on, which the same drain may just have moved.
+_DEPENDENCY_WAIT_NS = 60 * NS_PER_S
+
+
+class VolumeController(Controller):
+    """Idle unless a volume has an operation or a schedule."""
+
+    topics = ("cluster", "nodes", "volumes")
+    log = log
+    failure = "processing volume operations failed and will be retried"
+    pause_s = 0.05
+
+    def __init__(
+        self, context: ServerContext, repositories: Repositories, fleet: Callable[[], Fleet], grants: Grants
+    ) -> None:
+        super().__init__(context)
+        self._repositories = repositories
+        self._fleet = fleet
+        self._grants = grants
+        #: operation id and step -> volume id -> bytes done and in all. Only this leader knows them.
+        self.progress: dict[tuple[str, Step | None], dict[str, tuple[int, int]]] = {}
+        #: operation id -> when its reservation ends.
+        self._reserved_until_s: dict[str, float] = {}
+        #: the nodes with volumes that will get an identity when their agent is back or upgraded.
+        self._unidentified: set[str] = set()
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for changes of volumes, for drains that move them, and for upgrades."""
+        if "volumes" in changes.tables or (self._unidentified and "cluster" in changes.tables):
+            self.wake()
+        for _, node in changes.nodes:
+            if node and (
+                node.id in self._unidentified or (node.drain_strategy and node.drain_strategy.move_volumes)
+            ):
+                self.wake()
+
+    async def reconcile(self) -> float | None:
+        """Fail, schedule and drain."""
+        state = self._context.state
+        volumes = state.volumes.all()
+        current = {(each.operation.id, each.step) for each in volumes if each.operation and each.step}
+        self.progress = {key: value for key, value in self.progress.items() if key in current}
+        self._unidentified = {each.node_id for each in volumes if not (each.identity or each.copy_of)}
+        waits = [await self._release_room()]
+        # one that pauses takes the others of its application along, so it goes first
+        for listed in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
+            if listed.backup is not None:
+                # so that it is listed, and its password is in a saved state, before its first backup
+                await self._repositories.ensure(repository_of(listed, listed.backup.target))
+            if (volume := state.volumes.get(*listed.key)) is not None:
+                waits.append(await self._advance(volume))
+        nodes = filter(None, map(state.node, sorted({each.node_id for each in volumes})))
+        if draining := [
+            each.id for each in nodes if each.drain_strategy and each.drain_strategy.move_volumes
+        ]:
+            waits.append(_BUSY_S)
+            await self._drain(draining)
+        return min(filter(None, waits), default=None)
+
+    async def _advance(self, volume: DynamicVolume) -> float | None:
+        """Returns when it needs the next pass."""
+        state, wall_ns = self._context.state, self._context.clock.wall_ns()
+        if volume.step:
+            if why := rules.obstacle(state, volume):
+                await self.end_step(volume, None, why)
+            elif volume.step is Step.WAIT and not volume.copy_of:
+                await self._stop_users(volume)
+            return _BUSY_S
+        try:
+            if await self._follow_data(volume) or await self._identify(volume):
+                return _BUSY_S
+        except Conflict as error:
+            log.debug("volume %s is updated later: %s", volume.name, error)
+            return _IDLE_S
+        if state.volumes.writer.is_rehearsal or not (due_ns := rules.backup_due_ns(volume, wall_ns)):
+            return None
+        if due_ns > wall_ns:
+            return min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S)
+        await self._scheduled(volume)
+        return _IDLE_S
+
+    async def _release_room(self) -> float | None:
+        volumes, clock = self._context.state.volumes, self._context.clock
+        for room in volumes.room_of_others():
+            if volumes.in_operation(room.operation_id):
+                continue
+            until_s = self._reserved_until_s.setdefault(room.operation_id, clock.mono_s() + _RESERVED_S)
+            if clock.mono_s() > until_s or not any(volumes.awaiting(room)):
+                await self._context.propose(RoomRelease(time_ns=clock.now_ns(), key=room.key))
+                del self._reserved_until_s[room.operation_id]
+        return _BUSY_S if volumes.room_of_others() else None
+
+    async def _follow_data(self, volume: DynamicVolume) -> bool:
+        """Returns whether the record has changed."""
+        state = self._context.state
+        if state.feature_level < PAUSES_SINCE or (copy := successor(state, volume)) is None:
+            return False
+        log.warning("volume %s follows its data to %s", volume.name, copy.place)
+        await self.switch((volume, copy))
+        return True
+
+    async def switch(self, records: tuple[DynamicVolume, ...]) -> int:
+        """Replace volumes by the copies that were found. `records` has both. Raises: Conflict."""
+        command = VolumeSwitch(
+            time_ns=self._context.clock.now_ns(), records=records, evaluations=self._evaluations(records)
+        )
+        return (await self._context.propose(command)).index
+
+    async def _identify(self, volume: DynamicVolume) -> bool:
+        """Give an older volume the identity of its directory. Returns whether the record has changed."""
+        context, state = self._context, self._context.state
+        if volume.status != READY or not lacks_identity(state, volume) or out_of_reach(state, volume):
+            return False
+        adoption = Adoption.ANY
+        if (row := stored_repository(state, volume)) is not None and row.snapshots:
+            sizes = [each.size_bytes for each in row.listed[-2:]]
+            if None in sizes:
+                return await self._list_once(volume, row.key)
+            if any(sizes):
+                adoption = Adoption.UNLESS_EMPTY
+        await context.propose(
+            VolumesPut(time_ns=context.clock.now_ns(), volumes=(replace(volume, adoption=adoption),))
+        )
+        return True
+
+    async def _list_once(self, volume: DynamicVolume, repository: str) -> bool:
+        """Ask for the sizes of its snapshots. After a failure, the next backup brings them."""
+        last = volume.operation
+        if last is not None and (last.error or last.performer):
+            return False
+        operation = replace(self._on_own_node(volume, LISTING, (Step.LIST,)), repository=repository)
+        await self.begin((replace(volume, operation=operation),))
+        return True
+
+    async def _stop_users(self, volume: DynamicVolume) -> None:
+        """Begin the step that stops the users, if the nodes are ready and the disruption budget allows it."""
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
+        operation = volume.operation
+        assert operation is not None
+        records = state.volumes.in_operation(operation.id)
+        if not records or any(record.step is not Step.WAIT or record.step_to_perform for record in records):
+            return
+        users = state.volumes.users(records, leaving=operation.kind == MOVE)
+        is_overdue = operation.is_scheduled and now_ns - operation.modify_time_ns >= rules.BACKUP_WAIT_NS
+        blocking = rules.blocking_groups(state, users, now_ns, is_overdue=is_overdue)
+        disruption = Disruption.MOVE if operation.kind == MOVE else Disruption.BACKUP
+        for key, group in blocking:
+            self._grants.waits.note(key, group, disruption, now_ns)
+        if blocking:
+            return
+        if why := self.planner().why_not_now(records):
+            await self.end_step(volume, None, why)
+        elif why := unmet_dependency(state, records, now_ns):
+            if now_ns - operation.modify_time_ns >= _DEPENDENCY_WAIT_NS:
+                await self.end_step(volume, None, why)
+        elif await self._grants.grant(users):
+            await self.end_step(volume, Step.WAIT, is_granted=True)
+
+    async def _scheduled(self, volume: DynamicVolume) -> None:
+        """A backup that cannot begin stays due, and its repository says why."""
+        assert volume.backup is not None
+        try:
+            volumes = self.backup_set(volume)
+            if not any(each.step for each in volumes):
+                await self.back_up(volumes, is_scheduled=True)
+        except Conflict as error:
+            row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
+            if row.error != error.message:
+                log.warning("a backup is overdue: %s", error.message)
+                now_ns = self._context.clock.now_ns()
+                await self._context.propose(
+                    BackupRepositoryUpdate(time_ns=now_ns, key=row.key, error=error.message)
+                )
+
+    async def _drain(self, node_ids: list[str]) -> None:
+        planner = self.planner()
+        if (volume := rules.next_for_drains(planner.state, node_ids, planner.now_ns)) is None:
+            return
+        try:
+            records = planner.move(volume)
+        except Conflict as error:
+            log.warning("a drain is waiting: %s", error.message)
+            failed = VolumeOperation(
+                id=planner.new_id(), kind=MOVE, error=error.message, modify_time_ns=planner.now_ns
+            )
+            records = (replace(volume, operation=failed),)
+        await self.begin(records)
+
+    def planner(self) -> Planner:
+        context = self._context
+        return Planner(context.state, self._fleet(), context.ids.new, context.clock.now_ns())
+
+    async def begin(self, records: tuple[DynamicVolume, ...]) -> int:
+        """Returns the index of the entry. Raises: Conflict."""
+        command = VolumeOperationBegin(
+            time_ns=self._context.clock.now_ns(), volumes=records, room=self.planner().room(records)
+        )
+        return (await self._context.propose(command)).index
+
+    def backup_set(self, volume: DynamicVolume, *, with_companions: bool = False) -> list[DynamicVolume]:
+        """The volumes that a backup of this one reads. Raises: InvalidInput, Conflict."""
+        state = self._context.state
+        require_idle(state, volume)
+        if volume.backup is None:
+            raise InvalidInput(
+                f'volume "{volume.name}" has no backup block; `encamp help backups` shows how to add one'
+            )
+        if not (with_companions or volume.backup.stop_tasks):
+            return [volume]
+        volumes = backed_up_together(state, volume)
+        if is_current(state, volume.node_id):
+            return volumes
+        if with_companions and len(volumes) > 1:
+            raise Conflict(
+                f'the node of volume "{volume.name}" backs up only one volume at a time; upgrade its agent'
+            )
+        return [volume]
+
+    def _on_own_node(self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]) -> VolumeOperation:
+        context = self._context
+        return VolumeOperation(
+            id=context.ids.new(),
+            kind=kind,
+            steps=steps,
+            source_node_id=volume.node_id,
+            target_node_id=volume.node_id,
+            performer=volume.id if is_current(context.state, volume.node_id) else "",
+            modify_time_ns=context.clock.now_ns(),
+        )
+
+    async def back_up(self, volumes: Sequence[DynamicVolume], *, is_scheduled: bool = False) -> int:
+        """Begin the backup of a `backup_set`. Raises: Conflict."""
+        state, first = self._context.state, volumes[0]
+        state.volumes.writer.require_real("takes no backups")
+        operation = self._on_own_node(first, BACKUP, rules.backup_steps(state, volumes))
+        operation = replace(operation, is_scheduled=is_scheduled and state.feature_level >= BUDGET_SINCE)
+        records = []
+        for volume in volumes:
+            assert volume.backup is not None and first.backup is not None
+            require_idle(state, volume)
+            row = await self._repositories.ensure(repository_of(volume, volume.backup.target))
+            record = replace(volume, operation=replace(operation, repository=row.key))
+            if volume.backup.schedule == first.backup.schedule:
+                record = replace(record, backup_tried_ns=self._context.clock.wall_ns())
+            records.append(record)
+        return await self.begin(tuple(records))
+
+    async def end_step(
+        self,
+        record: DynamicVolume,
+        step: Step | None,
+        error: str = "",
+        *,
+        is_granted: bool = False,
+        snapshots: dict[str, str] | None = None,
+        warning: str = "",
+    ) -> int:
+        """The record has performed a step, or its operation fails. `is_granted`: its users may stop."""
+        context, operation = self._context, record.operation
+        assert operation is not None
+        records = context.state.volumes.in_operation(operation.id)
+        if records and not error and step in (Step.RESTORE, Step.STOP, Step.SYNC):
+            # until the switch, the users can simply go on where they are
+            error = self.planner().why_not_now(records)
+        if error:
+            log.warning(
+                "the %s of volume %s has failed: %s", operation.kind, record.copy_of or record.name, error
+            )
+        is_voluntary = operation.kind != RESTORE and context.state.feature_level >= BUDGET_SINCE
+        command = VolumeStepEnd(
+            time_ns=context.clock.now_ns(),
+            operation_id=operation.id,
+            volume_id=record.id,
+            step=step,
+            awaits_budget=step is Step.WAIT and is_voluntary and not is_granted,
+            error=error,
+            warning=warning,
+            snapshots=snapshots or {},
+            evaluations=self._evaluations(records or [record], operation.jobs),
+        )
+        return (await context.propose(command)).index
+
+    def _evaluations(
+        self, records: Sequence[DynamicVolume], stopped: Sequence[str] = ()
+    ) -> tuple[Evaluation, ...]:
+        """Not only for today's users: a plan that is on its way may add one before the entry stops them."""
+        state, ids = self._context.state, {each.id for each in records}
+        evaluations = []
+        for job in state.jobs():
+            if job.namespace != records[0].namespace or job.stop or job.periodic or job.parameterized_job:
+                continue
+            is_user = job.status != JobStatus.DEAD and any(
+                each.id in ids for each in state.volumes.of_job(*state.job_versions(*job.key))
+            )
+            if is_user or job.id in stopped:
+                evaluations.append(self._context.evaluation(job, Trigger.QUEUED_ALLOCS))
+        return tuple(evaluations)

@@ -1,0 +1,182 @@
+"""When backups are due, which steps they have, and which operations must wait or cannot continue. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from daemon.health.availability import Purpose, group_availability
+from daemon.health.budget import Budget
+from daemon.health.transitions import was_paused
+from daemon.health.vacancies import SETTLE_NS, waits_for_volume
+from daemon.jobspec.cron import next_launch_ns
+from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.backup import AGENT_RESTARTED
+from daemon.model.base import NS_PER_S
+from daemon.model.disruption import Availability
+from daemon.model.enums import JobType, TaskStateName
+from daemon.model.health import migrate_rules
+from daemon.model.job import Job, TaskGroup
+from daemon.model.policies import PeriodicConfig
+from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step
+from daemon.server.controllers.volumes.placement import is_current
+from daemon.state.job_index import JobKey
+from daemon.state.state import State
+
+#: until a failed backup, or a failed move of a drain, is tried again.
+BACKUP_RETRY_NS = 3600 * NS_PER_S
+MOVE_RETRY_NS = 300 * NS_PER_S
+#: until a backup with `stop_tasks` is tried again that has failed with this error of `obstacle`.
+_INTERRUPTED_RETRY_NS = 900 * NS_PER_S
+_NODE_LOST = re.compile("node .* is unreachable")
+#: how long a scheduled backup waits for the disruption budget.
+BACKUP_WAIT_NS = 3600 * NS_PER_S
+_RETURNING = (Availability.STARTING, Availability.SETTLING)
+
+
+def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
+    """The time of day of the next scheduled backup; 0: there is none."""
+    policy, last = volume.backup, volume.operation
+    if policy is None or not policy.cron:
+        return 0
+    if volume.backup_tried_ns > wall_ns + BACKUP_RETRY_NS:
+        return wall_ns  # a clock was wrong
+    schedule = PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone)
+    due_ns = next_launch_ns(schedule, volume.backup_tried_ns)
+    if last is None or last.kind != BACKUP or not last.error:
+        return due_ns
+    if not policy.stop_tasks:
+        return min(due_ns, volume.backup_tried_ns + BACKUP_RETRY_NS)
+    # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
+    retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
+    is_near = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
+    if last.is_scheduled and (_NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error) and is_near:
+        return min(due_ns, retry_ns)
+    return due_ns
+
+
+def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
+    """Without a user there is no task for `before`, so the volumes stay offline until their files are read."""
+    policies = [each.backup for each in volumes if each.backup is not None]
+    is_unused = not state.volumes.users(volumes, leaving=False)
+    if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
+        return Step.CHECK, Step.BACKUP, Step.PRUNE
+    if is_current(state, volumes[0].node_id):
+        return Step.CHECK, Step.UPLOAD, Step.WAIT, Step.PAUSED_BACKUP, Step.PRUNE
+    return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
+
+
+def obstacle(state: State, record: DynamicVolume) -> str:
+    """Why the record's operation must fail; "" while it can continue."""
+    operation, node = record.operation, state.node(record.node_id)
+    assert operation is not None
+    if record.copy_of and record.state_description:
+        return f"the new directory was not created: {record.state_description}"
+    is_needed = record.copy_of or operation.kind != RESTORE or Step.STOP in operation.steps
+    # stopped jobs do not wait for an agent that has announced a restart
+    is_awaited = node is not None and (node.lost or (node.is_absent and record.copy_of and record.is_offline))
+    if is_needed and (node is None or is_awaited):
+        return f"node {node.name if node else record.node_id[:8]} is unreachable"
+    return ""
+
+
+def blocking_groups(
+    state: State, users: Iterable[Allocation], now_ns: int, *, is_overdue: bool = False
+) -> list[tuple[JobKey, str]]:
+    """The groups that cannot spare these users now. An overdue backup only waits for its turn."""
+    by_group: defaultdict[tuple[JobKey, str], list[Allocation]] = defaultdict(list)
+    for user in users:
+        by_group[(user.namespace, user.job_id), user.task_group].append(user)
+    blocking = []
+    for (key, name), allocs in by_group.items():
+        job = state.job(*key)
+        group = job.group(name) if job is not None and not job.stop else None
+        if job is None or group is None or job.ends(group):
+            continue
+        budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
+        # the instances that share a volume can only stop together
+        max_parallel = max(migrate_rules(group).max_parallel, len(allocs))
+        absent = _absent_replicas(state, job, group, budget, now_ns) - {
+            _replica(job, alloc) for alloc in allocs
+        }
+        if is_overdue:
+            is_allowed = not absent
+        elif any(_is_coming_up(alloc, budget) for alloc in allocs):
+            is_allowed = False
+        else:
+            is_allowed = len(absent) < max_parallel and len(budget.reserve(allocs, max_parallel)) == len(
+                allocs
+            )
+        if not is_allowed:
+            blocking.append((key, name))
+    return blocking
+
+
+def _is_coming_up(alloc: Allocation, budget: Budget) -> bool:
+    """Operations that follow each other must not keep an instance from ever serving."""
+    has_started = all(task.state is not TaskStateName.PENDING for task in alloc.task_states.values())
+    return (
+        alloc.began and has_started and not alloc.terminal and budget.status(alloc) is Availability.STARTING
+    )
+
+
+def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, now_ns: int) -> set[str]:
+    """The instances that a volume operation has stopped, and that are still on their way back."""
+    allocs = [alloc for alloc in state.allocs_by_job(*job.key, brief=True) if alloc.task_group == group.name]
+    history: defaultdict[str, list[Allocation]] = defaultdict(list)
+    for alloc in sorted(allocs, key=lambda alloc: alloc.create_index):
+        history[_replica(job, alloc)].append(alloc)
+    absent = set()
+    for replica, (*earlier, newest) in history.items():
+        was_stopped = bool(earlier) and earlier[-1].desired_description == STOPPED_FOR_VOLUME
+        is_judged = newest.is_healthy or newest.is_unhealthy
+        is_returning = was_stopped and not is_judged and budget.status(newest) in _RETURNING
+        is_paused = not newest.terminal and _is_paused(state, job, group, newest, budget)
+        if is_returning or is_paused or waits_for_volume(state, job, group, newest, now_ns):
+            absent.add(replica)
+    return absent
+
+
+def _is_paused(state: State, job: Job, group: TaskGroup, alloc: Allocation, budget: Budget) -> bool:
+    """Also while it starts again."""
+    for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index):
+        if volume.is_offline or volume.step is Step.PAUSED_BACKUP:
+            return True
+    return budget.status(alloc) in _RETURNING and was_paused(state.alloc(alloc.id) or alloc)
+
+
+def _replica(job: Job, alloc: Allocation) -> str:
+    """What an allocation has in common with its replacements."""
+    return alloc.node_id if job.type is JobType.SYSTEM else alloc.name
+
+
+def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVolume | None:
+    """The volume to move now. Only one move runs at a time, so one whose users may stop comes first."""
+    moves = [each.operation for each in state.volumes.all() if each.operation and each.operation.kind == MOVE]
+    if any(each.steps or now_ns < each.modify_time_ns + SETTLE_NS for each in moves):
+        return None
+    volumes = list(_to_drain(state, node_ids, now_ns))
+    for volume in volumes:
+        if not blocking_groups(state, state.volumes.users([volume], leaving=True), now_ns):
+            return volume
+    # it is copied while its users run, and then says what it waits for
+    return next(iter(volumes), None)
+
+
+def _to_drain(state: State, node_ids: list[str], now_ns: int) -> Iterator[DynamicVolume]:
+    for node in filter(None, map(state.node, node_ids)):
+        if node.is_absent:
+            continue
+        began_ns = node.last_drain.updated_at_ns if node.last_drain else 0
+        for volume in state.volumes.to_drain(node.id):
+            last = volume.operation
+            has_failed = (
+                last
+                and last.kind == MOVE
+                and last.error
+                and not _NODE_LOST.fullmatch(last.error)
+                and last.modify_time_ns > max(began_ns, now_ns - MOVE_RETRY_NS)
+            )
+            if not volume.step and not has_failed:
+                yield volume

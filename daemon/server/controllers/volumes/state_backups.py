@@ -1,0 +1,155 @@
+"""The controller that stores snapshots of the cluster's state in backup targets.
+
+Theory: the repository has a random password, like that of a volume, and one more for each cluster key in use. So the
+cluster key alone opens it, and a rotation can add the new key even after the old one is gone. A snapshot is also taken
+when a password or a root key is new, and after the first backup of a volume, because a recovery needs those, and the
+volume's job.
+"""
+
+from __future__ import annotations
+
+import logging
+import tempfile
+from pathlib import Path
+from typing import IO, TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from daemon.aio.threads import in_thread
+from daemon.consensus.snapshot_file import FileWriter
+from daemon.model.backup import DAY_NS, BackupRepository, BackupTarget, not_removed, state_folder
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.snapshots import OWN_SCHEDULE
+from daemon.model.volume import PAUSES_SINCE
+from daemon.server.context import ServerContext
+from daemon.server.controllers.base import Controller
+from daemon.server.controllers.volumes.repositories import Repositories
+from daemon.server.variables.encrypter import Encrypter
+from daemon.state.changes import Changes
+from daemon.state.commands import BackupRepositoryUpdate
+from daemon.state.snapshots.snapshot import StateSnapshot
+
+if TYPE_CHECKING:
+    from daemon.restic.client import Restic
+
+log = logging.getLogger("encamp.backup")
+
+_KEEP = {"last": 24, "daily": 30}
+_RETRY_S = 300.0
+
+
+class StateBackups(Controller):
+    """Idle unless a target has a `snapshot_interval`."""
+
+    topics = ("backup_targets", "variables", "volumes")
+    log = log
+    failure = "storing the state in a backup target failed and will be retried"
+
+    def __init__(self, context: ServerContext, repositories: Repositories, encrypter: Encrypter) -> None:
+        super().__init__(context)
+        self._repositories = repositories
+        self._encrypter = encrypter
+        #: target -> the index of the last attempt, and when the next one is due.
+        self._tried: dict[str, tuple[int, float]] = {}
+        #: repository -> the index at which this leader has first seen it with snapshots.
+        self._filled: dict[str, int] = {}
+
+    def observe(self, changes: Changes) -> None:
+        """Wake for targets and, while one takes snapshots, for keys and passwords."""
+        if "backup_targets" in changes.tables or (
+            self._tried and {"variables", "volumes"} & {*changes.tables}
+        ):
+            self.wake()
+
+    async def reconcile(self) -> float | None:
+        """Take the snapshots that are due."""
+        context, state = self._context, self._context.state
+        if state.volumes.writer.is_rehearsal:
+            return None
+        targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
+        self._tried = {each.name: self._tried.get(each.name, (0, 0.0)) for each in targets}
+        for row in state.volumes.repositories.values():
+            if row.volume_id and row.snapshots:
+                self._filled.setdefault(row.key, row.modify_index)
+        for target in targets:
+            row = await self._repositories.ensure(
+                BackupRepository(target=target.name, folder=state_folder(context.region))
+            )
+            credentials = state.variables.get("default", target.secrets.strip("/"))
+            needed = max(
+                target.modify_index,
+                credentials.modify_index if credentials else 0,
+                state.variables.root_keys_index,
+                *self._filled.values(),
+                *(each.create_index for each in state.volumes.repositories.values()),
+            )
+            index, due_s = self._tried[target.name]
+            if needed > index or context.clock.mono_s() >= due_s:
+                index, wait_s = state.index, target.snapshot_interval_ns / NS_PER_S
+                try:
+                    update = await self._store(target, row)
+                except (EncampError, OSError) as error:
+                    log.error("cannot store the state in backup target %s: %s", target.name, error)
+                    update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
+                    wait_s = min(wait_s, _RETRY_S)
+                self._tried[target.name] = index, context.clock.mono_s() + wait_s
+                await context.propose(replace(update, time_ns=context.clock.now_ns()))
+        return min(
+            (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._tried.values()), default=None
+        )
+
+    async def _store(self, target: BackupTarget, row: BackupRepository) -> BackupRepositoryUpdate:
+        from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
+
+        restic = Restic(self._repositories.access(row))
+        passwords = [state_password(each) for each in self._encrypter.wrapping_keys]
+        try:
+            await restic.prepare()
+        except WrongPassword as error:
+            raise WrongPassword(
+                f"{error.message}. It has the state of another cluster: restore that with `encamp operator snapshot "
+                "fetch`, or use another location"
+            ) from None
+        state = self._context.state
+        has_tags = state.feature_level >= PAUSES_SINCE
+        tags = (*state.volumes.writer.tags(target.name), OWN_SCHEDULE) if has_tags else ()
+        # not through a pipe: if this server died, restic would store a truncated file as the newest snapshot
+        with await in_thread(_as_file, state.snapshot()) as file:
+            await restic.back_up_file(STATE_FILE, file, tags)
+        if has_tags:
+            return await self._maintain(restic, target, row, passwords)
+        await restic.set_other_passwords(passwords)
+        await restic.prune(_KEEP, ())
+        snapshots = {each.id: each.time_ns for each in await restic.snapshots()}
+        return BackupRepositoryUpdate(time_ns=0, key=row.key, snapshots=snapshots, error="")
+
+    async def _maintain(
+        self, restic: Restic, target: BackupTarget, row: BackupRepository, passwords: list[str]
+    ) -> BackupRepositoryUpdate:
+        """Set the keys, check the repository, and apply the retention."""
+        writer, listed = self._context.state.volumes.writer, await restic.snapshots()
+        # a predecessor that is alive may have another cluster key
+        keeps_keys = target.append_only or not writer.manages_predecessors(target.name, listed)
+        await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
+        today = self._context.clock.wall_ns() // DAY_NS
+        if target.verify_data and (parts := row.due_parts(today)):
+            await restic.check(parts)
+        warning = ""
+        if not target.append_only and len(listed) > _KEEP["last"]:
+            try:
+                await restic.prune(_KEEP, writer.removable(target.name, listed))
+            except Conflict as error:
+                warning = not_removed(error.message)
+            listed = await restic.snapshots()
+        return BackupRepositoryUpdate(
+            time_ns=0, key=row.key, details=tuple(listed), error="", warning=warning, verified_day=today
+        )
+
+
+def _as_file(snapshot: StateSnapshot) -> IO[bytes]:
+    with tempfile.TemporaryDirectory() as folder, FileWriter(path := Path(folder, "state")) as writer:
+        for piece in snapshot.pieces():
+            writer.add(piece)
+        writer.finish()
+        return path.open("rb")

@@ -1,1 +1,0 @@
-"""Relates the cluster's time to the wall clock."""
