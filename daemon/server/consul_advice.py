@@ -10,6 +10,7 @@ import msgspec
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.server.submission import Submission
 
 #: names, the port of the API, and the settings with which Traefik, Prometheus and Fabio use it.
 _SIGNS = re.compile(
@@ -41,3 +42,8 @@ def consul_warnings(job: Job, nodes: Iterable[Node]) -> tuple[str, ...]:
             "`consul { namespaces }` on the nodes (`encamp help consul`)",
         )
     return ()
+
+
+def warn_of_missing_consul(submission: Submission) -> tuple[str, ...]:
+    """A step of admission."""
+    return consul_warnings(submission.job, submission.state.nodes())

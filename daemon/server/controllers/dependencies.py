@@ -10,12 +10,14 @@ from __future__ import annotations
 import logging
 
 from daemon.dependencies.gates import Gates, gives_up
+from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import DeploymentChange
 from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.submission import Submission
 from daemon.state.changes import Changes
 from daemon.state.commands import DeploymentStatusUpdate, DeploymentWait, EvalsUpsert
 
@@ -120,3 +122,14 @@ class DependencyController(Controller):
             evaluation = context.evaluation(job, Trigger.QUEUED_ALLOCS)
             await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=(evaluation,)))
         return bool(awaited)
+
+
+def check_cycles(submission: Submission) -> list[str]:
+    """A step of admission. Only an otherwise valid job is searched."""
+    job = submission.job
+    if not job.has_dependencies or submission.problems:
+        return []
+    circle = cycle(job, lambda job_id: submission.state.job(job.namespace, job_id))
+    if not circle:
+        return []
+    return [f"depends_on: {cycle_text(job, circle)}"]

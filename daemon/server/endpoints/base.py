@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.leader import Leader
 
 
@@ -14,3 +15,11 @@ class Endpoints:
     def __init__(self, context: ServerContext, leader: Callable[[], Leader]) -> None:
         self._context = context
         self._leader = leader
+
+
+class AdmittingEndpoints(Endpoints):
+    """For handlers that change a stored job, and so take it through admission."""
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader], admission: JobAdmission) -> None:
+        super().__init__(context, leader)
+        self._admission = admission

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import pairwise
 
@@ -11,47 +11,31 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
-from daemon.jobspec.rules.dependencies import cycle, cycle_text
-from daemon.jobspec.rules.problem import Problem
-from daemon.jobspec.updates import deferred_changes
-from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
-from daemon.model.defaults import canonicalize
-from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
-from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
+from daemon.model.job import Job, JobSource
 from daemon.model.job_kinds import is_parent
 from daemon.model.rebalance import REPAIR_ADVICE
-from daemon.model.rollout import for_region
-from daemon.model.seeds import hidden_data
-from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.auth.acl import Acl
-from daemon.server.auth.authorize import require_volumes
-from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext
-from daemon.server.controllers.csi.jobs import denied_host_volumes, volume_warnings
-from daemon.server.controllers.disruptions.outages import update_outages
-from daemon.server.controllers.ingress.status import Status, route_warnings
+from daemon.server.controllers.ingress.admission import replaced_jobs
+from daemon.server.controllers.ingress.status import Status
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.leader import Leader
-from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
+from daemon.server.places import require_priority
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
-from daemon.server.variables.access import access_warnings
-from daemon.server.vault import admission as vault
-from daemon.state.apply.jobs import changed_kind
+from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, Collect, EvalsUpsert, JobDeregister, JobRegister
-from daemon.state.job_versions import same_spec, with_current_counts
+from daemon.state.job_versions import same_spec
 
 SOURCE_BYTES_MAX = 1_000_000
-_COMMIT_MAX = 80
 
 #: the longest time that the response to a purge waits for the job's tasks.
 PURGE_WAIT_S = 5.0
@@ -64,19 +48,16 @@ class JobEndpoints:
         self,
         context: ServerContext,
         dry_runner: DryRunner,
-        acl: Acl,
-        vaults: Mapping[str, VaultSettings],
+        admission: JobAdmission,
         regions: Callable[[], RegionRouter],
         to_node: NodeRouter,
         leader: Callable[[], Leader],
     ) -> None:
         self._leader = leader
         self._to_node = to_node
-        self._vaults = vaults
         self._context = context
-        self._acl = acl
+        self._admission = admission
         self._dry_runner = dry_runner
-        self._sound = SoundJobs()
         self.rollouts = RolloutEndpoints(context, regions, self._prepare)
 
     # ---- writes ----
@@ -101,7 +82,7 @@ class JobEndpoints:
                 evaluation=evaluation,
                 enforce_index=request.job_modify_index if request.enforce_index else None,
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
-                replaces=self._replaced(request),
+                replaces=replaced_jobs(self._context.state, request),
             )
         )
         registered = changes.result_as(JobRegistered)
@@ -120,114 +101,17 @@ class JobEndpoints:
         """The job and the source to store, and warnings. Raises what the submission is refused for."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
-        job = self._admit(request, call)
-        require_priority(self._context, job.namespace, request.eval_priority, "Eval priority")
-        require_volumes(job, call)
-        if (current := self._context.state.job(*job.key)) and (why := hidden_data(current, job)):
-            raise InvalidInput(f"job {job.id!r} was not updated: {why}")
-        source = request.submission
-        notes_counts = self._context.state.feature_level >= JobSource.newer["written_counts"]
-        if (
-            (request.preserve_counts or request.uncounted or job.has_targets)
-            and source is not None
-            and notes_counts
-        ):
-            source = source.recounted(self._regional(request), job)
-        warnings = self._warnings(job)
-        if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
-            source, warnings = (
-                None,
-                (
-                    *warnings,
-                    "the job file is larger than 1 MB; its text is not kept",
-                ),
-            )
-        return job, source, warnings
-
-    def _warnings(self, job: Job) -> tuple[str, ...]:
-        """What only the servers can know to be wrong with a valid job."""
-        state, reads_all = self._context.state, self._context.jobs_read_all_variables
-        found = consul_warnings(job, state.nodes()) + access_warnings(
-            job, state, self._acl.of_task, reads_all=reads_all
-        )
-        found += (*volume_warnings(state, job), *memory_beyond_quota(state, job), *route_warnings(state, job))
-        before = state.job(job.namespace, job.id)
-        if before is not None and not before.stop and not is_parent(job):
-            found += tuple(deferred_changes(before, job))
-        return found if self._vaults else (*found, *vault.warnings(job, state))
-
-    def _regional(self, request: api.JobRequest) -> Job:
-        """The submitted job for this region, with defaults filled in."""
-        job = request.job if request.job.multiregion is None else self.rollouts.as_written(request)
-        namespace = request.namespace
-        if namespace and namespace != job.namespace:
-            job = replace(job, namespace=namespace)
-        if job.multiregion is not None:
-            job = for_region(job, self._context.region)
-        return canonicalize(self._context.state.scopes.with_pool(job))
-
-    def _admit(self, request: api.JobRequest, call: Call) -> Job:
-        """The job as it is to be stored. Raises InvalidInput with all that is wrong with it."""
-        job = marked(self._context.state, self._regional(request))
-        # only the servers launch children: a job file that names a parent makes an independent job
-        job = replace(
-            job,
-            submit_time_ns=self._context.clock.now_ns(),
-            submitted_by=self._context.submitter(call),
-            commit=job.commit[:_COMMIT_MAX] if self._context.state.feature_level >= SUBMITTER_SINCE else "",
-            denied_host_volumes=denied_host_volumes(job, call.rights),
-            parent_id="",
-            dispatched=False,
-            dispatch_idempotency_token="",
-        )
-        job = vault.prepared(job, self._vaults)
-        before = self._context.state.job(job.namespace, job.id)
-        if before is not None and request.is_spelled_out:
-            job = keep_stored_defaults(
-                with_own_fields(job, before) if request.keep_own_fields else job, before
-            )
-        if self._context.state.feature_level < 3:
-            job = without_nomad_only(job)
-        if isinstance(request, api.JobRegisterRequest):
-            job = _with_resources(job, before) if request.preserve_resources else job
-            job = _with_counts(job, before) if request.preserve_counts else job
-        job = with_current_counts(job, before, set(request.uncounted))
-        self._check(job, before, call, self._replaced(request))
-        return job
-
-    def _replaced(self, request: api.JobRequest) -> tuple[str, ...]:
-        """The jobs whose routes it may claim."""
-        is_supported = self._context.state.feature_level >= BUDGET_SINCE and request.job.multiregion is None
-        return request.replaces if is_supported else ()
-
-    def _check(self, job: Job, before: Job | None, call: Call, replaces: tuple[str, ...]) -> None:
-        """Nothing may change the job after this. Raises: InvalidInput."""
-        found = validate_job(job, sound=self._sound)
-        problems = [_words(problem) for problem in found if not problem.is_warning]
-        if job.region not in ("global", self._context.region):
-            problems.append(
-                f"region: this cluster is {self._context.region!r}, the job specifies {job.region!r}"
-            )
-        most = (each.scaling.max if each.scaling and each.target else each.count for each in job.task_groups)
-        if sum(most) > JOB_COUNT_MAX:
-            problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
-        is_stored = before is not None and before.restricted is None and same_spec(before, job)
-        if self._context.job_max_priority < job.priority <= PRIORITY_MAX and not (
-            before and before.priority >= job.priority
-        ):
-            problems.append(f"priority: the servers' job_max_priority is {self._context.job_max_priority}")
-        limits = check_places(
-            self._context.state, before if before and is_stored else job, call.rights, is_stored=is_stored
-        )
-        problems += limits or self._context.state.routes.conflicts(job.claims, replaces)
-        if job.has_dependencies and not problems:
-            circle = cycle(job, lambda job_id: self._context.state.job(job.namespace, job_id))
-            problems += [f"depends_on: {cycle_text(job, circle)}"] if circle else []
-        problems += vault.problems(job, self._context.state, self._vaults)
-        if before is not None and (refused := changed_kind(before, job)) is not None:
-            problems.append(refused.message)
-        if problems:
-            raise refusal(f"job {job.id!r} was refused", problems, limits)
+        admitted = self._admission.admit(Purpose.REGISTER, request, call)
+        job, source = admitted.job, request.submission
+        if source is None:
+            return job, None, admitted.warnings
+        keeps_counts = request.preserve_counts or request.uncounted or job.has_targets
+        if keeps_counts and self._context.state.feature_level >= JobSource.newer["written_counts"]:
+            assert admitted.written is not None
+            source = source.recounted(admitted.written, job)
+        if len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
+            return job, None, (*admitted.warnings, "the job file is larger than 1 MB; its text is not kept")
+        return job, source, admitted.warnings
 
     @handles(api.JOB_PARSE)
     async def parse(self, request: api.Query, call: Call) -> api.Empty:
@@ -238,7 +122,7 @@ class JobEndpoints:
     async def validate(self, request: api.JobValidateRequest, call: Call) -> api.JobValidateResponse:
         """What Register would say, without writing."""
         try:
-            self._admit(request, call)
+            self._admission.admit(Purpose.VALIDATE, request, call)
         except InvalidInput as error:
             return api.JobValidateResponse(
                 validation_errors=tuple(error.details.get("problems", [error.message]))
@@ -250,11 +134,12 @@ class JobEndpoints:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
         from daemon.jobspec.diff import annotate, diff_jobs
 
-        job = self._admit(request, call)
+        purpose = Purpose.DIFF if request.only_diff else Purpose.PLAN
+        admitted = self._admission.admit(purpose, request, call)
+        job = admitted.job
         state = self._context.state
         before = state.job(job.namespace, job.id)
         if request.only_diff:
-            require_volumes(job, call)
             is_same = before is not None and same_spec(before, job)
             diff = None if is_same else await in_thread(diff_jobs, before, job)
             return api.JobPlanResponse(
@@ -278,7 +163,7 @@ class JobEndpoints:
             annotations=annotations,
             failed_tg_allocs=failed,
             explanations=explanations,
-            warnings=(*self._warnings(job), *update_outages(state, job)),
+            warnings=admitted.warnings,
             node_pool=job.node_pool,
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
@@ -425,32 +310,3 @@ class JobEndpoints:
             for group in leader.rebalance.unmet_spreads(job, leader.evaluation.tracker.fleet)
         )
         return replace(answer, waits=tuple(waits), notes=tuple(notes))
-
-
-def _with_counts(job: Job, stored: Job | None) -> Job:
-    """The job with the counts that its groups have now; new groups keep theirs."""
-    counts = {group.name: group.count for group in stored.task_groups} if stored is not None else {}
-    groups = tuple(replace(group, count=counts.get(group.name, group.count)) for group in job.task_groups)
-    return replace(job, task_groups=groups)
-
-
-def _with_resources(job: Job, stored: Job | None) -> Job:
-    """The job with the resources that its tasks have now; new tasks keep theirs."""
-    now = {
-        (group.name, task.name): task.resources
-        for group in (stored or job).task_groups
-        for task in group.tasks
-    }
-
-    def kept(group: TaskGroup) -> TaskGroup:
-        tasks = (
-            replace(each, resources=now.get((group.name, each.name), each.resources)) for each in group.tasks
-        )
-        return replace(group, tasks=tuple(tasks))
-
-    return replace(job, task_groups=tuple(map(kept, job.task_groups)))
-
-
-def _words(problem: Problem) -> str:
-    where = " ".join(problem.path)
-    return f"{where}: {problem.message}" if where else problem.message

@@ -31,6 +31,7 @@ from daemon.server.endpoints.failures import FailureEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.https import HttpsEndpoints
 from daemon.server.endpoints.ingress import IngressEndpoints
+from daemon.server.endpoints.job_admission import JobAdmission
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
@@ -64,6 +65,7 @@ from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
+from daemon.server.submission import AdmissionParts
 from daemon.server.variables.encrypter import Encrypter
 
 
@@ -93,11 +95,11 @@ class Parts:
 def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
     context, leader = parts.context, parts.leader
+    admission = JobAdmission(context, AdmissionParts(parts.config.vaults, parts.acl.of_task))
     jobs = JobEndpoints(
         context,
         DryRunner(context, leader),
-        parts.acl,
-        parts.config.vaults,
+        admission,
         parts.regions,
         parts.to_node,
         leader,
@@ -133,7 +135,7 @@ def endpoints(parts: Parts) -> list[object]:
         RebalanceEndpoints(context, leader),
         RestartEndpoints(context, leader, parts.to_node),
         RoleEndpoints(context),
-        ScalingEndpoints(context, leader),
+        ScalingEndpoints(context, leader, admission),
         ScalingPolicyEndpoints(context, leader),
         SearchEndpoints(context, leader),
         ServiceEndpoints(context, leader),
@@ -143,7 +145,7 @@ def endpoints(parts: Parts) -> list[object]:
         UsageEndpoints(context, parts.to_node, leader),
         VariableEndpoints(context, parts.encrypter, leader),
         VaultEndpoints(context, parts.authorities),
-        VersionEndpoints(context, leader),
+        VersionEndpoints(context, leader, admission),
         LogArchiveEndpoints(context, parts.to_node),
         RemovalPreflightEndpoints(context, leader, parts.to_node),
         VolumeEndpoints(context, leader),

@@ -16,10 +16,11 @@ from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, PermissionDenied, rebuild
 from daemon.model.job import Job, JobSource
-from daemon.model.rollout import General, Phase, Rollout, for_all_regions
+from daemon.model.rollout import General, Phase, Rollout
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
+from daemon.server.controllers.multiregion.admission import as_written
 from daemon.server.controllers.multiregion.controller import advance
 from daemon.server.controllers.multiregion.rules import Step, own_step
 from daemon.server.queries import blocking, namespace_of
@@ -46,15 +47,6 @@ class RolloutEndpoints:
         row: Rollout | None = self._context.state.table("rollouts").get((namespace_of(namespace), job_id))
         return row
 
-    def as_written(self, request: api.JobRequest) -> Job:
-        """The job of a request. If it may have been read from a region, then without that region's values."""
-        source = getattr(request, "submission", None)
-        if (source is not None and source.format != "json") or getattr(request, "only_diff", False):
-            return request.job
-        return for_all_regions(
-            request.job, self._row(request.namespace or request.job.namespace, request.job.id)
-        )
-
     async def _in(self, region: str, operation: Operation[Any, A], request: Any, call: Call) -> A:
         """Make a request in another region, or in this one, as the caller. Errors name the region."""
         write_id = request.write_id if operation is api.ROLLOUT_STAGE else None
@@ -80,7 +72,9 @@ class RolloutEndpoints:
         if not request.job.multiregion.regions:
             raise InvalidInput("a multiregion block needs at least one region")
         names = request.job.multiregion.names
-        stage = replace(api.RolloutStageRequest(**asdict(request)), job=self.as_written(request))
+        stage = replace(
+            api.RolloutStageRequest(**asdict(request)), job=as_written(self._context.state, request)
+        )
         known = {self._context.region, *self._regions().others()}
         if unknown := [name for name in names if name not in known]:
             raise InvalidInput(

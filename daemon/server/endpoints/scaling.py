@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
-from daemon.jobspec.validate import JOB_COUNT_MAX
 from daemon.model.alloc import Allocation
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, Trigger
@@ -16,9 +17,9 @@ from daemon.model.scaling_policy import JobPolicy, policies_of
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.controllers.launches.periodic import next_ns
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.places import require_places
+from daemon.server.endpoints.base import AdmittingEndpoints, Endpoints
 from daemon.server.queries import blocking, find_job, listed, page
+from daemon.server.submission import Purpose
 from daemon.server.why.reasons import current_deployment
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
@@ -27,7 +28,7 @@ from daemon.state.commands import JobScale
 EVENT_BYTES_MAX = 64 * 1024
 
 
-class ScalingEndpoints(Endpoints):
+class ScalingEndpoints(AdmittingEndpoints):
     """Handlers of Job.Scale, Job.ScaleStatus and Node.ReportLoad."""
 
     @handles(api.JOB_SCALE)
@@ -43,11 +44,9 @@ class ScalingEndpoints(Endpoints):
         if request.count is not None:
             self._context.admit("the change of count", False)
             self._context.check_open("the change of count")
-            others = sum(group.count for group in job.task_groups if group.name != name)
-            if others + request.count > JOB_COUNT_MAX:
-                raise InvalidInput(f"the counts of all groups of job {job.id!r} would exceed {JOB_COUNT_MAX}")
-            if (group := job.group(name)) is not None and request.count > group.count and not job.stop:
-                require_places(self._context.state, job, call.rights, "scaled up")
+            self._admission.admit(
+                Purpose.SCALE, api.JobRequest(job=_with_count(job, name, request.count)), call
+            )
             if not is_parent(job):
                 evaluation = self._context.evaluation(job, Trigger.JOB_SCALING)
         changes = await self._context.propose(
@@ -120,6 +119,11 @@ class ScalingEndpoints(Endpoints):
             )
 
         return await blocking(self._context, request, read, ("jobs", key), "scaling", "allocs")
+
+
+def _with_count(job: Job, name: str, count: int) -> Job:
+    groups = (replace(group, count=count) if group.name == name else group for group in job.task_groups)
+    return replace(job, task_groups=tuple(groups))
 
 
 def _scale_of(group: str, allocs: list[Allocation]) -> api.GroupScale:

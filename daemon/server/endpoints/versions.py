@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_parent
-from daemon.model.seeds import hidden_data, switched_volume
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.auth.authorize import require_volumes
 from daemon.server.controllers.launches.periodic import next_ns
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.places import marked, require_places, require_priority
+from daemon.server.endpoints.base import AdmittingEndpoints
+from daemon.server.submission import Purpose
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
-from daemon.state.job_versions import repeated
 
 TAG_CHARS_MAX = 128
 
 
-class VersionEndpoints(Endpoints):
+class VersionEndpoints(AdmittingEndpoints):
     """Handlers of the actions on versions."""
 
     @handles(api.JOB_REVERT)
@@ -51,20 +46,11 @@ class VersionEndpoints(Endpoints):
             raise NotFound(
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
-        if why := hidden_data(job, version) or switched_volume(job, version):
-            raise InvalidInput(f"job {job.id!r} was not reverted: {why}")
-        require_volumes(version, call)
-        require_places(state, version, call.rights, f"set to version {version.version}")
-        if version.priority > job.priority:
-            require_priority(self._context, job.namespace, version.priority, "the priority of that version")
-        now = self._context.clock.now_ns()
-        again = msgspec.structs.replace(repeated(version, now, self._context.submitter(call)), stop=False)
-        if version.version != job.version or job.restricted is not None:
-            again = marked(state, again)
+        again = self._admission.admit(Purpose.REVERT, api.JobRequest(job=version), call).job
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
         changes = await self._context.propose(
             JobRegister(
-                time_ns=now,
+                time_ns=again.submit_time_ns,
                 job=again,
                 source=state.job_source(job.namespace, job.id, version.version),
                 evaluation=evaluation,

@@ -12,6 +12,7 @@ from daemon.model.acl import Workload
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.variable import JOBS, former_path_of_secret, item_of_key, path_of_secret, put_command
 from daemon.model.vault import grants_for, may_read, placement
+from daemon.server.submission import Submission
 from daemon.state.state import State
 
 #: functions that read one variable -> whether a task waits for it.
@@ -125,3 +126,11 @@ def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, str, str], .
         if function in _READERS and name and not is_write:
             found.append((namespace, item_of_key(name)[0] if function.startswith("key") else name, function))
     return tuple(sorted(found))
+
+
+def warn_of_unreadable_variables(submission: Submission) -> tuple[str, ...]:
+    """A step of admission."""
+    reads_all = submission.context.jobs_read_all_variables
+    return access_warnings(
+        submission.job, submission.state, submission.parts.rights_of_task, reads_all=reads_all
+    )

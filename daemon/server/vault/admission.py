@@ -27,6 +27,7 @@ from daemon.model.vault import (
     not_granted,
     placement,
 )
+from daemon.server.submission import Submission
 from daemon.server.vault.grants import check_arguments
 from daemon.server.vault.identity import identity_of
 from daemon.state.state import State
@@ -166,3 +167,20 @@ def _calls_in(text: str, left: str, right: str) -> tuple[Called, ...]:
         # the job's validation reports it
         return ()
     return tuple(sorted(each for each in found if each.function in ("secret", "pkiCert") and each.arguments))
+
+
+# ---- the steps of admission ----
+
+
+def add_constraints(submission: Submission) -> Job:
+    return prepared(submission.job, submission.parts.vaults)
+
+
+def check_secrets(submission: Submission) -> list[str]:
+    return problems(submission.job, submission.state, submission.parts.vaults)
+
+
+def warn_without_vault(submission: Submission) -> list[str]:
+    if submission.parts.vaults:
+        return []
+    return warnings(submission.job, submission.state)

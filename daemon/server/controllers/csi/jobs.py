@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from daemon.api.rights import Rights
 from daemon.model.csi import sources_of
 from daemon.model.job import Job
+from daemon.server.submission import Submission
 from daemon.state.state import State
 
 #: volumes of one request that a warning names.
@@ -48,3 +51,15 @@ def volume_warnings(state: State, job: Job) -> list[str]:
                 f"{where}"
             )
     return found
+
+
+def record_denied_volumes(submission: Submission) -> Job:
+    """A step of admission."""
+    return replace(
+        submission.job, denied_host_volumes=denied_host_volumes(submission.job, submission.call.rights)
+    )
+
+
+def warn_of_host_volumes(submission: Submission) -> list[str]:
+    """A step of admission."""
+    return volume_warnings(submission.state, submission.job)

@@ -12,6 +12,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.local_data import has_local_data
 from daemon.model.policies import START_FIRST, UpdateStrategy
 from daemon.model.route_changes import handover_obstacle, successor_groups
+from daemon.server.submission import Submission
 from daemon.state.state import State
 
 #: groups that the warning about a drain names.
@@ -91,3 +92,8 @@ def drain_outages(
     if names:
         more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
         yield f"no instance of these groups will be available while they move: {', '.join(names[:_NAMED_MAX])}{more}"
+
+
+def warn_of_outages(submission: Submission) -> Iterator[str]:
+    """A step of admission."""
+    return update_outages(submission.state, submission.job)

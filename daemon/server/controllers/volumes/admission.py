@@ -1,0 +1,30 @@
+"""The steps of admission for jobs with volumes."""
+
+from __future__ import annotations
+
+from daemon.model.errors import InvalidInput
+from daemon.model.seeds import hidden_data, switched_volume
+from daemon.server.auth.authorize import require_volumes
+from daemon.server.submission import Submission
+
+
+def require_mount_rights(submission: Submission) -> None:
+    """Raises: PermissionDenied."""
+    require_volumes(submission.job, submission.call)
+
+
+def require_data_after_update(submission: Submission) -> None:
+    """Raises: InvalidInput, if the job would no longer see data that it has written."""
+    job, current = submission.job, submission.current
+    if current is None:
+        return
+    if why := hidden_data(current, job):
+        raise InvalidInput(f"job {job.id!r} was not updated: {why}")
+
+
+def require_data_after_revert(submission: Submission) -> None:
+    """Raises: InvalidInput, if the earlier version would not see the job's present data."""
+    job, current = submission.job, submission.current
+    assert current is not None
+    if why := hidden_data(current, job) or switched_volume(current, job):
+        raise InvalidInput(f"job {job.id!r} was not reverted: {why}")

@@ -1,0 +1,181 @@
+"""The steps of admission that every job takes, whatever features it uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from daemon.api.jobs import JobRegisterRequest
+from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
+from daemon.jobspec.updates import deferred_changes
+from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, validate_job
+from daemon.model.defaults import canonicalize
+from daemon.model.errors import InvalidInput
+from daemon.model.job import SUBMITTER_SINCE, Job, TaskGroup
+from daemon.model.job_kinds import is_parent
+from daemon.server.places import marked, refusal
+from daemon.server.submission import Submission
+from daemon.state.apply.jobs import changed_kind
+from daemon.state.job_versions import repeated, with_current_counts
+
+_COMMIT_CHARS_MAX = 80
+#: the feature level from which jobs keep the fields that have a meaning only in Nomad.
+_NOMAD_ONLY_SINCE = 3
+
+# ---- changes ----
+
+
+def use_namespace_of_request(submission: Submission) -> Job:
+    namespace = submission.request.namespace
+    if namespace in ("", submission.job.namespace):
+        return submission.job
+    return replace(submission.job, namespace=namespace)
+
+
+def fill_defaults(submission: Submission) -> Job:
+    """They include the node pool of its namespace."""
+    submission.written = canonicalize(submission.state.scopes.with_pool(submission.job))
+    return submission.written
+
+
+def record_submitter(submission: Submission) -> Job:
+    job, context = submission.job, submission.context
+    knows_commits = submission.state.feature_level >= SUBMITTER_SINCE
+    return replace(
+        job,
+        submit_time_ns=context.clock.now_ns(),
+        submitted_by=context.submitter(submission.call),
+        commit=job.commit[:_COMMIT_CHARS_MAX] if knows_commits else "",
+    )
+
+
+def clear_parent(submission: Submission) -> Job:
+    """Only the servers launch children: a job file that names a parent makes an independent job."""
+    return replace(submission.job, parent_id="", dispatched=False, dispatch_idempotency_token="")
+
+
+def keep_stored_fields(submission: Submission) -> Job:
+    """A client that reads a job as Nomad's JSON and sends it back must change nothing by that."""
+    job, current, request = submission.job, submission.current, submission.request
+    if current is None or not request.is_spelled_out:
+        return job
+    if request.keep_own_fields:
+        job = with_own_fields(job, current)
+    return keep_stored_defaults(job, current)
+
+
+def drop_fields_of_newer_levels(submission: Submission) -> Job:
+    if submission.state.feature_level >= _NOMAD_ONLY_SINCE:
+        return submission.job
+    return without_nomad_only(submission.job)
+
+
+def preserve_resources(submission: Submission) -> Job:
+    """If the request asks for it, tasks keep the resources that they have now. New tasks keep theirs."""
+    job, current, request = submission.job, submission.current, submission.request
+    if current is None or not isinstance(request, JobRegisterRequest) or not request.preserve_resources:
+        return job
+    stored = {
+        (group.name, task.name): task.resources for group in current.task_groups for task in group.tasks
+    }
+
+    def preserved(group: TaskGroup) -> TaskGroup:
+        tasks = (
+            replace(task, resources=stored.get((group.name, task.name), task.resources))
+            for task in group.tasks
+        )
+        return replace(group, tasks=tuple(tasks))
+
+    return replace(job, task_groups=tuple(map(preserved, job.task_groups)))
+
+
+def preserve_counts(submission: Submission) -> Job:
+    """Groups keep their present count if the request asks for it, or if an autoscaler sets it."""
+    job, current, request = submission.job, submission.current, submission.request
+    if current is not None and isinstance(request, JobRegisterRequest) and request.preserve_counts:
+        counts = {group.name: group.count for group in current.task_groups}
+        groups = (replace(group, count=counts.get(group.name, group.count)) for group in job.task_groups)
+        job = replace(job, task_groups=tuple(groups))
+    return with_current_counts(job, current, set(request.uncounted))
+
+
+def repeat_version(submission: Submission) -> Job:
+    """For a revert: the earlier version, as a new submission."""
+    earlier, current, context = submission.job, submission.current, submission.context
+    assert current is not None
+    job = replace(repeated(earlier, context.clock.now_ns(), context.submitter(submission.call)), stop=False)
+    # starting a stopped job again adds no limit that it has never had
+    if earlier.version == current.version and current.restricted is None:
+        return job
+    return marked(submission.state, job)
+
+
+# ---- checks ----
+
+
+def check_specification(submission: Submission) -> Iterator[str]:
+    for problem in validate_job(submission.job, sound=submission.parts.sound_jobs):
+        if problem.is_warning:
+            continue
+        place = " ".join(problem.path)
+        yield f"{place}: {problem.message}" if place else problem.message
+
+
+def check_region(submission: Submission) -> Iterator[str]:
+    region = submission.context.region
+    if submission.job.region not in ("global", region):
+        yield f"region: this cluster is {region!r}, the job specifies {submission.job.region!r}"
+
+
+def check_total_count(submission: Submission) -> Iterator[str]:
+    if sum(map(_largest_count, submission.job.task_groups)) > JOB_COUNT_MAX:
+        yield f"group: the counts of all groups exceed {JOB_COUNT_MAX}"
+
+
+def _largest_count(group: TaskGroup) -> int:
+    if group.scaling and group.target:
+        return group.scaling.max
+    return group.count
+
+
+def check_priority(submission: Submission) -> Iterator[str]:
+    """A job keeps a priority that it had before the servers' limit was lowered."""
+    priority, current = submission.job.priority, submission.current
+    limit = submission.context.job_max_priority
+    had_priority = current is not None and current.priority >= priority
+    if limit < priority <= PRIORITY_MAX and not had_priority:
+        yield f"priority: the servers' job_max_priority is {limit}"
+
+
+def check_kind(submission: Submission) -> Iterator[str]:
+    if submission.current is None:
+        return
+    error = changed_kind(submission.current, submission.job)
+    if error is not None:
+        yield error.message
+
+
+# ---- guards ----
+
+
+def refuse_problems(submission: Submission) -> None:
+    """Raises: InvalidInput, with all that the checks have found."""
+    if submission.problems:
+        raise refusal(f"job {submission.job.id!r} was refused", submission.problems, submission.limits)
+
+
+def require_scalable_count(submission: Submission) -> None:
+    """Raises: InvalidInput."""
+    job = submission.job
+    if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
+        raise InvalidInput(f"the counts of all groups of job {job.id!r} would exceed {JOB_COUNT_MAX}")
+
+
+# ---- warnings ----
+
+
+def warn_of_deferred_changes(submission: Submission) -> Iterator[str]:
+    current = submission.current
+    if current is not None and not current.stop and not is_parent(submission.job):
+        yield from deferred_changes(current, submission.job)

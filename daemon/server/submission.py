@@ -1,0 +1,66 @@
+"""Submission: a job on its way through the steps of admission, which `endpoints/job_admission.py` lists."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from daemon.api.jobs import JobRequest
+from daemon.api.rights import Rights
+from daemon.jobspec.validate import SoundJobs
+from daemon.model.acl import Workload
+from daemon.model.job import Job
+from daemon.model.vault import VaultSettings
+from daemon.rpc.dispatch import Call
+from daemon.server.context import ServerContext
+from daemon.state.state import State
+
+
+class Purpose(Enum):
+    """What the caller wants done with the job."""
+
+    REGISTER = auto()
+    VALIDATE = auto()
+    PLAN = auto()
+    #: a plan that only compares, as `encamp apply` asks for.
+    DIFF = auto()
+    REVERT = auto()
+    SCALE = auto()
+
+
+@dataclass(frozen=True)
+class AdmissionParts:
+    """What steps need of the server, besides its context."""
+
+    vaults: Mapping[str, VaultSettings]
+    rights_of_task: Callable[[Workload], Rights]
+    sound_jobs: SoundJobs = field(default_factory=SoundJobs)
+
+
+@dataclass
+class Submission:
+    """For a revert, the request's job is the earlier version; for scaling, the current one with the new count."""
+
+    purpose: Purpose
+    request: JobRequest
+    call: Call
+    context: ServerContext
+    parts: AdmissionParts
+    #: as the steps so far have left it.
+    job: Job
+    #: as its author has written it for this region, with defaults. It is set by one of the first steps.
+    written: Job | None = None
+    #: all that the checks so far have found.
+    problems: list[str] = field(default_factory=list)
+    #: those of them that concern the limits of a namespace, which the audit log records.
+    limits: list[str] = field(default_factory=list)
+
+    @property
+    def state(self) -> State:
+        return self.context.state
+
+    @property
+    def current(self) -> Job | None:
+        """The stored version that the job would replace."""
+        return self.state.job(self.job.namespace, self.job.id)
