@@ -13,9 +13,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-
+from daemon import pki
 from daemon.aio.retry import backoff_s
 from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S
@@ -67,20 +65,16 @@ class Renewal:
                 await self._until_due(signed)
 
     async def _renew(self) -> api.HttpsSignResponse:
-        key, pem = ec.generate_private_key(ec.SECP256R1()), serialization.Encoding.PEM
+        key = pki.new_key()
         request = api.HttpsSignRequest(
             node_id=self._node_id,
-            public_key=key.public_key()
-            .public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo)
-            .decode(),
+            public_key=pki.public_pem(key),
             ttl_ns=int(self._ttl_s * NS_PER_S),
             names=self._names,
         )
         signed = await self._server.call(api.HTTPS_SIGN, request, timeout_s=_RETRY_MAX_S)
-        private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        await asyncio.to_thread(
-            replace_private_file, self._path, signed.certificate.encode() + private, sync=True
-        )
+        content = signed.certificate + pki.private_pem(key)
+        await asyncio.to_thread(replace_private_file, self._path, content.encode(), sync=True)
         self._on_renewed()
         log.info("the HTTPS certificate was renewed")
         return signed

@@ -12,6 +12,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from daemon import pki
+
 #: options of `tls ca create` -> their parts of the subject.
 SUBJECT = {
     "country": NameOID.COUNTRY_NAME,
@@ -37,11 +39,8 @@ class Pair(NamedTuple):
 
     def texts(self) -> tuple[str, str]:
         """Both in PEM."""
-        pem = serialization.Encoding.PEM
-        key = self.key.private_bytes(
-            pem, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
-        )
-        return self.certificate.public_bytes(pem).decode(), key.decode()
+        certificate = self.certificate.public_bytes(serialization.Encoding.PEM).decode()
+        return certificate, pki.private_pem(self.key, is_pkcs8=False)
 
 
 def read_ca(certificate: bytes, key: bytes) -> Pair:
@@ -60,7 +59,7 @@ def read_ca(certificate: bytes, key: bytes) -> Pair:
 
 def new_ca(subject: Mapping[str, str], days: int, domains: Iterable[str]) -> Pair:
     """`domains`: the only ones whose names it may certify; none: all. Raises: ValueError."""
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = pki.new_key()
     name = x509.Name(
         [x509.NameAttribute(oid, subject[each]) for each, oid in SUBJECT.items() if subject.get(each)]
     )
@@ -72,7 +71,7 @@ def new_ca(subject: Mapping[str, str], days: int, domains: Iterable[str]) -> Pai
 
 def new_certificate(ca: Pair, names: list[str], addresses: Iterable[str], days: int, *, serves: bool) -> Pair:
     """A certificate for a client, and for an agent if it `serves`. Raises: ValueError."""
-    key = ec.generate_private_key(ec.SECP256R1())
+    key = pki.new_key()
     places = [
         *map(x509.DNSName, dict.fromkeys(names)),
         *(x509.IPAddress(ip_address(each)) for each in addresses),
@@ -93,17 +92,13 @@ def new_certificate(ca: Pair, names: list[str], addresses: Iterable[str], days: 
 
 def _builder(name: x509.Name, key: Key, days: int, *, is_ca: bool) -> x509.CertificateBuilder:
     now = datetime.now(UTC)
-    usage = x509.KeyUsage(True, False, False, False, False, is_ca, is_ca, False, False)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _EARLY)
-        .not_valid_after(now + timedelta(days=days))
-        .add_extension(x509.BasicConstraints(is_ca, None), critical=True)
-        .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    return pki.certificate_builder(
+        name,
+        key.public_key(),
+        serial=x509.random_serial_number(),
+        valid_from=now - _EARLY,
+        valid_until=now + timedelta(days=days),
+        is_ca=is_ca,
     )
 
 

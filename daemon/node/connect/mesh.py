@@ -352,10 +352,8 @@ def _is_valid_at(chain: str, now_ns: int) -> bool:
 def _new_key() -> tuple[str, str]:
     """A private key and its public key, in PEM."""
     import cryptography  # noqa: F401 - the package first, as other threads may import it too
-    from cryptography.hazmat.primitives import serialization as forms
-    from cryptography.hazmat.primitives.asymmetric import ec
 
-    key = ec.generate_private_key(ec.SECP256R1())
-    private = key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption())
-    public = key.public_key().public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo)
-    return private.decode(), public.decode()
+    from daemon import pki
+
+    key = pki.new_key()
+    return pki.private_pem(key), pki.public_pem(key)

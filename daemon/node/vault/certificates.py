@@ -10,8 +10,8 @@ from ipaddress import ip_address
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
+from daemon import pki
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
 from daemon.model.vault import is_address, names_of
 from daemon.node.runner.hooks.base import TaskContext
@@ -25,8 +25,9 @@ _USABLE = 0.85
 
 async def issue(context: TaskContext, call: Call) -> str:
     """Have the servers certify a new key, which never leaves the node. Raises: Failure."""
-    key, arguments = ec.generate_private_key(ec.SECP256R1()), dict(call.arguments)
-    public = key.public_key().public_bytes(_PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
+    key = pki.new_key()
+    public = pki.public_pem(key)
+    arguments = dict(call.arguments)
     try:
         issued = await context.deps.watcher.certificate(
             context.placed().alloc.id, context.name, call.path, arguments, public
@@ -37,9 +38,7 @@ async def issue(context: TaskContext, call: Call) -> str:
         raise Failure(0, f"no server has issued it: {error}") from None
     if issued.refusal:
         raise Failure(403, issued.refusal)
-    forms = serialization.PrivateFormat
-    form = forms.PKCS8 if arguments.get("private_key_format") == "pkcs8" else forms.TraditionalOpenSSL
-    private = key.private_bytes(_PEM, form, serialization.NoEncryption()).decode().strip()
+    private = pki.private_pem(key, is_pkcs8=arguments.get("private_key_format") == "pkcs8").strip()
     leaf, root = issued.certificate.strip(), issued.issuing_ca.strip()
     facts = x509.load_pem_x509_certificate(leaf.encode())
     if arguments.get("format") == "der":

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from daemon import pki
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 
@@ -59,11 +60,10 @@ class Signed(NamedTuple):
 
 def new_root(names: Names, *, seed: bytes, serial: bytes, now_ns: int, ttl_ns: int) -> Signer:
     """A self-signed root."""
-    key = ec.derive_private_key(int.from_bytes(seed, "big") + 1, ec.SECP256R1())
+    key = pki.key_from_seed(seed)
     builder = _builder(key.public_key(), names, serial, now_ns, now_ns + ttl_ns, is_ca=True)
     certificate = builder.issuer_name(_subject(names)).sign(key, hashes.SHA256())
-    text = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return Signer(certificate.public_bytes(_PEM).decode(), text.decode())
+    return Signer(certificate.public_bytes(_PEM).decode(), pki.private_pem(key))
 
 
 def sign(signer: Signer, public_key: str, names: Names, *, serial: bytes, now_ns: int, ttl_ns: int) -> Signed:
@@ -137,19 +137,14 @@ def _builder(
         raise InvalidInput(f"a certificate cannot have this name: {error}") from None
     if not alternatives and not subject:
         raise InvalidInput("a certificate needs at least one name")
-    usage = x509.KeyUsage(True, False, False, False, False, is_ca, is_ca, False, False)
-    builder = (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .public_key(key)
-        .serial_number(int.from_bytes(serial, "big") or 1)
-        .not_valid_before(
-            datetime.fromtimestamp((now_ns - (_ROOT_EARLY_NS if is_ca else EARLY_NS)) // NS_PER_S, UTC)
-        )
-        .not_valid_after(datetime.fromtimestamp(expires_ns // NS_PER_S, UTC))
-        .add_extension(x509.BasicConstraints(is_ca, None), critical=True)
-        .add_extension(usage, critical=True)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
+    early_ns = _ROOT_EARLY_NS if is_ca else EARLY_NS
+    builder = pki.certificate_builder(
+        subject,
+        key,
+        serial=int.from_bytes(serial, "big") or 1,
+        valid_from=datetime.fromtimestamp((now_ns - early_ns) // NS_PER_S, UTC),
+        valid_until=datetime.fromtimestamp(expires_ns // NS_PER_S, UTC),
+        is_ca=is_ca,
     )
     if not alternatives:
         return builder

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from daemon import pki
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.ingress import KeyPair
@@ -33,11 +34,8 @@ class Checked(NamedTuple):
 
 def new_key(seed: bytes) -> tuple[str, str]:
     """A private key and its public key, from 31 random bytes."""
-    key = ec.derive_private_key(int.from_bytes(seed) + 1, ec.SECP256R1())
-    private = key.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption())
-    return private.decode(), key.public_key().public_bytes(
-        _PEM, forms.PublicFormat.SubjectPublicKeyInfo
-    ).decode()
+    key = pki.key_from_seed(seed)
+    return pki.private_pem(key), pki.public_pem(key)
 
 
 def _is_for_servers(leaf: x509.Certificate) -> bool:
@@ -94,7 +92,7 @@ def checked(chain: str, key: str) -> Checked:
         raise InvalidInput("the certificate's extended key usage must include serverAuth")
     pair = KeyPair(
         chain=b"".join(each.public_bytes(_PEM) for each in certificates).decode(),
-        key=private.private_bytes(_PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption()).decode(),
+        key=pki.private_pem(private),
     )
     expires_ns = min(int(leaf.not_valid_after_utc.timestamp()) * NS_PER_S, 2**62)
     return Checked(
