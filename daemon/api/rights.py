@@ -121,12 +121,12 @@ class Rights:
         self, capability: str, namespace: str, path: str, shared_with: Iterable[str] = ()
     ) -> bool:
         """Like `has`, for a variable, which may name jobs that it is shared with."""
-        name, own = variable_name(namespace, path), self.workload
-        return self.has(capability, name) or (
-            own is not None
-            and own.job_id in shared_with
-            and self._is_own(own, capability, name, is_shared=True)
-        )
+        name = variable_name(namespace, path)
+        if self.has(capability, name):
+            return True
+        if self.workload is None or self.workload.job_id not in shared_with:
+            return False
+        return self._is_own(self.workload, capability, name, is_shared=True)
 
     def _is_own(self, own: Workload, capability: str, name: str, *, is_shared: bool = False) -> bool:
         """Whether a task has a capability without a policy. Only a rule for exactly that path takes it away."""
@@ -166,12 +166,16 @@ class Rights:
 
     def lists_variables_in(self, namespace: str) -> bool:
         """Whether the caller may list some variables of a namespace."""
+        if self.workload is not None and self.workload.namespace == namespace:
+            return True
         rules = self._kinds.get("variables")
-        return (self.workload is not None and self.workload.namespace == namespace) or any(
-            "list-variables" in grant.capabilities
-            and matches_parts(label.partition(_JOINT)[0].split("*"), namespace)
-            for label, grant in (rules.exact.items() if rules is not None else ())
-        )
+        if rules is None:
+            return False
+        for label, grant in rules.exact.items():
+            pattern = label.partition(_JOINT)[0]
+            if "list-variables" in grant.capabilities and matches_parts(pattern.split("*"), namespace):
+                return True
+        return False
 
     def has_any(self, namespace: str) -> bool:
         """Whether the caller has some capability in a namespace. If not, it must not learn what is in there."""
@@ -208,9 +212,14 @@ def needed(capability: str, name: str = "") -> str:
     if not KINDS[kind].is_named:
         level = next(word for word in words if word in KINDS[kind].shorthands)
         return f'the rule {kind} {{ policy = "{level}" }}'
-    namespace, _, path = name.partition(_JOINT)
-    place = {
-        "namespace": "in any namespace" if name == "*" else f"in namespace {name!r}",
-        "variables": f"for {f'the variable {path!r}' if path else 'variables'} in namespace {namespace!r}",
-    }.get(kind, f"for the {kind.replace('_', ' ')} {name!r}")
-    return f"the capability {' or '.join(words)} {place}"
+    return f"the capability {' or '.join(words)} {_place(kind, name)}"
+
+
+def _place(kind: str, name: str) -> str:
+    if kind == "namespace":
+        return "in any namespace" if name == "*" else f"in namespace {name!r}"
+    if kind == "variables":
+        namespace, _, path = name.partition(_JOINT)
+        variables = f"the variable {path!r}" if path else "variables"
+        return f"for {variables} in namespace {namespace!r}"
+    return f"for the {kind.replace('_', ' ')} {name!r}"

@@ -50,7 +50,8 @@ class Gates:
         """None if the group may get new allocations."""
         # not recursive: a pipeline may have thousands of steps. A group that is met again on the path is part of a
         # cycle, which simultaneous submissions or a revert can make, and ends the chain
-        path, entered = [(job, group)], set()
+        path = [(job, group)]
+        entered = set()
         while path:
             owner, last = path[-1]
             if (owner.id, last.name) in self._known:
@@ -94,8 +95,10 @@ class Gates:
             what = f'group "{dependency.group}" of job' if self._find(dependency.job) else "job"
             yield Gate((f'{what} "{dependency.job}" does not exist',))
         # a job is up without its optional groups
-        wanted = [each for each in found if each[1].count]
-        for other, group in found if dependency.group or not wanted else wanted:
+        required = [(other, group) for other, group in found if group.count]
+        if required and not dependency.group:
+            found = required
+        for other, group in found:
             condition = dependency.condition or ("complete" if other.ends(group) else "healthy")
             # the work was complete when this version began; running it again must not keep replacements waiting
             if condition == "complete" and has_begun and other.id != job.id:

@@ -115,7 +115,8 @@ class Commits:
                 self.submit(flight, attempt)
             return
         self._tickets[plans[0].eval_id] = self._tracker.hold(held), True
-        now_ns, commands = self._now_ns(), []
+        now_ns = self._now_ns()
+        commands = []
         for flight, attempt in answers:
             outcome = self._accept(flight, attempt)
             commands.append(

@@ -146,8 +146,9 @@ class EvaluationService:
                 self._capacity(node, changes.index)
         for node in filter(None, (self._state.node(key[2]) for key in changes.keys_of("volumes"))):
             self._capacity(node, changes.index)
-        for node in self._state.nodes() if changes.csi_room or "settings" in changes.tables else ():
-            self._capacity(node, changes.index)
+        if changes.csi_room or "settings" in changes.tables:
+            for node in self._state.nodes():
+                self._capacity(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node
             held = old or alloc
@@ -330,7 +331,8 @@ class EvaluationService:
         """
         if self._again:
             return [self._again.pop(0)]
-        flights, now_ns = list[Flight](), self._now_ns()
+        flights = list[Flight]()
+        now_ns = self._now_ns()
         most, budget = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
         share = min(most, max(1, self.broker.ready_about // self.pool.size))
         while budget > 0 and len(flights) < share:

@@ -148,9 +148,11 @@ def volume_backups(facts: Facts) -> Found:
             due_ns = next_launch_ns(
                 PeriodicConfig(specs=(policy.cron,), time_zone=policy.time_zone), row.newest_ns
             )
-            found = _backup(facts, f"the volume {each.name}", row, due_ns, advice)
-            current += found[0] == "ok"
-            yield from [found] if found[0] != "ok" else ()
+            finding = _backup(facts, f"the volume {each.name}", row, due_ns, advice)
+            if finding[0] == "ok":
+                current += 1
+            else:
+                yield finding
         else:
             waiting.append(each.name)
     if current:

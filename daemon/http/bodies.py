@@ -52,7 +52,9 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
 
     Raises: HttpError; EncampError; ClientDisconnect.
     """
-    operation, body, chunks = exchange.route.operation, bytearray(), exchange.connection.stream()
+    operation = exchange.route.operation
+    body = bytearray()
+    chunks = exchange.connection.stream()
     if operation is None or is_public(operation):
         bytes_max = min(bytes_max, LARGE_BYTES)
 
@@ -72,9 +74,7 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
             try:
                 await exchange.check_caller()
             except PermissionDenied:
-                # the job may name another region, in which the token is valid
-                is_job = getattr(operation and operation.needs, "of", None) == Target("submitted job", "job")
-                if not (is_job and exchange.token) or exchange.query.get("region"):
+                if not _may_name_region(exchange):
                     raise
                 async with _UNJUDGED:
                     await read(bytes_max)
@@ -85,6 +85,14 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
     except TimeoutError:
         raise HttpError(408, f"the body of the request did not arrive within {BODY_S:g} s") from None
     return bytes(body)
+
+
+def _may_name_region(exchange: Exchange) -> bool:
+    """Whether the body is a job that may name another region, in which the caller's token is valid."""
+    operation = exchange.route.operation
+    if operation is None or not exchange.token or exchange.query.get("region"):
+        return False
+    return getattr(operation.needs, "of", None) == Target("submitted job", "job")
 
 
 def _region_in(body: bytearray) -> str:
@@ -114,12 +122,11 @@ def _has_too_many(text: bytes) -> bool:
 
 def json_response(exchange: Exchange, value: Any, status: int = 200) -> Response:
     """An answer with Nomad's JSON of a value."""
-    body, headers = msgspec.json.encode(to_nomad(value)), {}
+    body = msgspec.json.encode(to_nomad(value))
+    headers = {}
     if exchange.query.get("pretty", "0") != "0":
         body = msgspec.json.format(body, indent=4) + b"\n"
     if len(body) >= _GZIP_BYTES_MIN and "gzip" in exchange.connection.headers.get("accept-encoding", ""):
-        body, headers = (
-            gzip.compress(body, 1, mtime=0),
-            {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"},
-        )
+        body = gzip.compress(body, 1, mtime=0)
+        headers = {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
     return Response(body, status, headers, "application/json")

@@ -123,7 +123,8 @@ def _is_broken(path: Path, reader: Reader) -> bool:
     if path and path[-1].startswith("config."):
         name = re.split(r"[.\[]", path[-1].removeprefix("config."))[0]
         paths += [(*path[:-1], "config"), (*path[:-1], "config", name)]
-    paths += [path[1:]] if len(path) > 1 and path[1] in ("update", "reschedule") else []
+    if len(path) > 1 and path[1] in ("update", "reschedule"):
+        paths.append(path[1:])
     return any(each in reader.broken for each in paths)
 
 

@@ -70,11 +70,13 @@ class Watch:
 
     async def run(self) -> None:
         """Follow the servers for ever."""
-        tries, told = 0, ""
+        tries = 0
+        told = ""
         while True:
             try:
                 await self._round()
-                tries, told = 0, ""
+                tries = 0
+                told = ""
             except EncampError as error:
                 tries += 1
                 # another cause is news, but not another number in the same text

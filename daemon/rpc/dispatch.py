@@ -224,7 +224,8 @@ class Dispatcher:
 
         Raises: EncampError subclasses, meant for the caller.
         """
-        operation, handler = OPERATIONS.get(name), self._handlers.get(name)
+        operation = OPERATIONS.get(name)
+        handler = self._handlers.get(name)
         if operation is None:
             raise NotFound(f"{UNKNOWN_METHOD}: {name!r}; the caller may be newer than this agent")
         if handler is None or operation.is_stream != (stream is not None):
@@ -232,7 +233,9 @@ class Dispatcher:
         if not operation.is_urgent:
             await self._throttle.admit()
         call = Call(operation, peer, timeout_s, stream)
-        request, is_ours = None, True
+        request = None
+        # False while another server answers, which then also records the request
+        is_ours = True
         try:
             # without ACLs, a role that can never call the operation does not get its request decoded
             acl = self.acl if peer.role is not Role.STRANGER else None
@@ -276,7 +279,8 @@ class Dispatcher:
 
     def _judge(self, request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
         """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""
-        name, needs = call.operation.name, call.operation.needs
+        name = call.operation.name
+        needs = call.operation.needs
         if acl is not None:
             if isinstance(needs, Capable):
                 if acl.decides(request, call):
@@ -328,7 +332,9 @@ class Dispatcher:
         if self.router is None or self.to_region is None or served_by == "agent":
             return None
         answer = await self.to_region(request, call)
-        return await self.router.route(request, call) if answer is None and served_by == "server" else answer
+        if answer is not None or served_by != "server":
+            return answer
+        return await self.router.route(request, call)
 
 
 async def _confirmed(acl: Acl, handler: Handler, request: Any, call: Call) -> Any:

@@ -164,7 +164,7 @@ class Placer:
         """Find nodes for everything that the decision asks for."""
         if not decision.placements:
             return Placed()
-        again = self._in_vain_again(group, decision)
+        again = self._reuse_last_failure(group, decision)
         if again is not None:
             return again
         self._in_vain = None
@@ -200,7 +200,7 @@ class Placer:
                 self._in_vain = group, placed
         return placed
 
-    def _in_vain_again(self, group: TaskGroup, decision: GroupDecision) -> Placed | None:
+    def _reuse_last_failure(self, group: TaskGroup, decision: GroupDecision) -> Placed | None:
         """Reuse the result of the last group, if this one asks for the same under another name.
 
         Generated job files can have thousands of such groups, and explaining a failure takes longer than the search.

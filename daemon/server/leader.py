@@ -141,7 +141,8 @@ class Leader:
 
     def _add_housekeeping(self, config: ServerConfig, regions: RegionRouter, tokens: TokenStore) -> None:
         """The controllers that no endpoint asks anything."""
-        context, add = self._context, self._add
+        context = self._context
+        add = self._add
         add(QuotaRegion(context))
         add(Purges(context))
         add(Revocations(context, regions))

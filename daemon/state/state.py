@@ -280,7 +280,8 @@ class State:
         self, start: JobKey = ("", ""), *, children: bool = False
     ) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """Latest versions with their summaries, in the order of their keys, from `start` on."""
-        jobs, summaries = self._tables.jobs, self._tables.summaries
+        jobs = self._tables.jobs
+        summaries = self._tables.summaries
         for key in self._tables.job_index.since(start, children=children):
             shard = name_shard(key)
             job = jobs.shards[shard].get(key)

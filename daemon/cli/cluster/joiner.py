@@ -77,9 +77,11 @@ class Joiner:
         servers = tuple(each.hex() for each in self.ticket.server_keys)
         credentials = Credentials(secret=self.key, public=self.public, servers=servers)
         reasons: dict[Address, str] = {}
-        until, may_recover = time.monotonic() + _RETRY_S, True
+        until = time.monotonic() + _RETRY_S
+        may_recover = True
         while may_recover and time.monotonic() < until:
-            time.sleep(0.5 * bool(reasons))
+            if reasons:
+                time.sleep(0.5)
             may_recover = False
             for address in self.addresses:
                 try:
@@ -100,9 +102,11 @@ class Joiner:
                     with closing(Connection(address, dealer)) as connection:
                         response = connection.call(operation, operation.request(**fields), timeout_s=_CALL_S)
                 except (Unavailable, NotLeader, DeadlineExceeded) as error:
-                    reasons[address], may_recover = error.message, True
+                    reasons[address] = error.message
+                    may_recover = True
                 else:
-                    self.addresses.sort(key=address.__ne__)
+                    self.addresses.remove(address)
+                    self.addresses.insert(0, address)
                     return response
         lines = (f"{address.target}: {why}" for address, why in reasons.items())
         raise Unavailable("\n".join(["no server of the token can be used:", *lines]))
@@ -138,7 +142,8 @@ class Joiner:
 
 def misfits(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[str]:
     """Why a machine with this feature level, version and time may not join. Pure."""
-    found, servers = [], [each.server for each in offer.servers]
+    found = []
+    servers = [each.server for each in offer.servers]
     newest = max(servers, key=lambda each: each.feature_level)
     # just after an upgrade, the servers' records can still be older than the cluster's level
     is_too_new = level > max(newest.feature_level, offer.feature_level)

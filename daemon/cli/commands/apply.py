@@ -124,9 +124,13 @@ def apply(
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    if check if watch else (heals or branch or path):
+    checks_while_watching = watch and check
+    lacks_watch = not watch and (heals or branch or path)
+    if checks_while_watching or lacks_watch:
         raise InvalidInput("-check cannot be used with -watch, and -heal, -branch and -path need it")
-    when = Prune.FIRST if prune_first else Prune.LAST if prune else Prune.NEVER
+    when = Prune.LAST if prune else Prune.NEVER
+    if prune_first:
+        when = Prune.FIRST
     location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
     if watch:
         shown = " ".join(filter(None, (git.without_password(location), branch, path)))

@@ -172,7 +172,8 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
             ):
                 if step != shown:
                     meter.clear()
-                    session.console.progress([f"==> {STEPS[shown := step].capitalize()}"])
+                    shown = step
+                    session.console.progress([f"==> {STEPS[step].capitalize()}"])
                 meter.show(amount(found))
                 found = _changed(session, namespace, volume.id, found.index)
         except KeyboardInterrupt:

@@ -85,7 +85,9 @@ class LoadReporter:
         return key if key in self._last or not runner.checks.why_not() else None
 
     def _load(self, runner: AllocRunner, before: _Reading, after: _Reading) -> AllocLoad:
-        span_ns, old, new = (after[0] - before[0]) * 1e9, before[1], after[1]
+        span_ns = (after[0] - before[0]) * 1e9
+        old = before[1]
+        new = after[1]
         if not (old and new):
             return AllocLoad()
         reserved = [
@@ -100,12 +102,19 @@ class LoadReporter:
 
 
 async def _read(runner: AllocRunner, key: _Instance) -> _Reading:
-    found, target = {}, runner.placed.group.target
+    loop = asyncio.get_running_loop()
+    target = runner.placed.group.target
+    if not target or not (target.cpu or target.memory):
+        return loop.time(), {}
+    tasks = key[1]
+    usage = {}
     # `job why` reports what is missing
     with suppress(DriverError, EncampError, OSError):
         async with asyncio.timeout(LOAD_INTERVAL_S):
-            for name, _ in key[1] if target and (target.cpu or target.memory) else ():
+            for name, _ in tasks:
                 task, id_ = runner.running(name)
-                if stats := (await task.driver().sample([id_])).get(id_):
-                    found[name] = stats
-    return asyncio.get_running_loop().time(), found if len(found) == len(key[1]) else {}
+                samples = await task.driver().sample([id_])
+                if stats := samples.get(id_):
+                    usage[name] = stats
+    is_complete = len(usage) == len(tasks)
+    return loop.time(), usage if is_complete else {}

@@ -92,7 +92,9 @@ def answer(path: str, query: FileQuery) -> FilePage:
         if query.ranges:
             with _in_turn(is_small_work=len(query.ranges) > _MANY_RANGES), files.Parents(root) as parents:
                 return FilePage(ranges=tuple(_differences(parents, query.ranges)))
-        page, entries, size = _survey(root) if query.surveys else FilePage(), [], 0
+        page = _survey(root) if query.surveys else FilePage()
+        entries = []
+        size = 0
         with _in_turn(), closing(files.walk(root, query.after)) as found:
             for _, entry in found:
                 entries.append(entry)
@@ -128,8 +130,7 @@ def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator
         try:
             for offset, block in _blocks(fd, part) if part.digests or _has_data(fd, part) else ():
                 at = (offset - part.offset) // BLOCK_BYTES * _DIGEST_BYTES
-                theirs = part.digests[at : at + _DIGEST_BYTES]
-                if _digest(block) != theirs if theirs else not _ZEROS.startswith(block):
+                if _differs(block, part.digests[at : at + _DIGEST_BYTES]):
                     blocks.append((offset, block))
                     if (room := room - len(block)) <= 0:
                         length = min(length, offset + BLOCK_BYTES - part.offset)
@@ -375,3 +376,10 @@ class Mirror:
 
 def _version(entry: FileEntry) -> str:
     return f"{entry.inode} {entry.ctime_ns} {entry.size}"
+
+
+def _differs(block: bytes, remote_digest: bytes) -> bool:
+    """Without a digest, the other side has a hole there."""
+    if remote_digest:
+        return _digest(block) != remote_digest
+    return not _ZEROS.startswith(block)

@@ -16,7 +16,7 @@ from daemon.api.acl import ACL_BOOTSTRAP, TOKENS, TokenResponse
 from daemon.api.output import readable
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
-from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload, already_bootstrapped
+from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, SealedToken, Workload, already_bootstrapped
 from daemon.model.base import NS_PER_S
 from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
@@ -83,9 +83,9 @@ class Acl:
         if changes.reset:
             # a restore usually removes the token that has asked for it, which must still learn that it has succeeded
             self._running = {
-                limit: each
-                for limit, each in self._running.items()
-                if each[1].operation is not SNAPSHOT_RESTORE
+                limit: (request, call)
+                for limit, (request, call) in self._running.items()
+                if call.operation is not SNAPSHOT_RESTORE
             }
         if self._running and ("policies" in changes.tables or "tokens" in changes.tables):
             self._recheck()
@@ -131,10 +131,12 @@ class Acl:
 
     def _admit_bootstrap(self, request: Any, call: Call) -> None:
         """Tasks and proxies are on loopback too, so HTTP from there suffices only in a cluster without jobs."""
-        state, caller = self._context.state, call.caller
+        state = self._context.state
+        caller = call.caller
         is_local = is_loopback(caller.address) and not (caller.key or caller.is_relayed)
         if is_local and next(iter(state.jobs()), None) is None:
-            call.bearer, call.rights = _ANONYMOUS, MANAGER
+            call.bearer = _ANONYMOUS
+            call.rights = MANAGER
         elif not (self._resolve(request.token, call) and call.rights.is_management):
             if state.acl.reset_index:
                 raise already_bootstrapped(state.acl.reset_index)
@@ -142,34 +144,49 @@ class Acl:
 
     def _resolve(self, secret: str, call: Call) -> bool:
         """Give the call the rights of its token. False for an unknown token."""
-        acl, caller = self._context.state.acl, call.caller
         if not secret:
-            if caller.entry is Entry.TASK:
-                refuse(call.operation.name, "the Task API needs a token")
-            key: Hashable = caller.role is Role.HTTP and caller.entry is Entry.BASIC
-            call.bearer, rights = _ANONYMOUS, self._compiled.get(key)
-            if rights is None:
-                everywhere = OF_EVERY_TOKEN | PUBLIC if key else OF_EVERY_TOKEN
-                rights = self._keep(key, Rights(everywhere, filter(None, [acl.policies.get(ANONYMOUS)])))
-        elif self._context.has_acls and (token := acl.tokens.with_hash(hash_of(secret))) is not None:
-            call.bearer = Bearer("token", token.accessor_id, token.name)
-            if token.expiration_time_ns > self._context.clock.wall_ns():
-                self.token_use[token.accessor_id] = self._context.clock.wall_ns()
-            if token.is_expired(self._context.clock.wall_ns()):
-                refuse(
-                    call.operation.name, f"{call.bearer} has expired; create a new one, or use `encamp login`"
-                )
-            key = (token.policies, token.roles)
-            rights = MANAGER if token.type == MANAGEMENT else self._compiled.get(key)
-            rights = rights or self._keep(key, Rights(OF_EVERY_TOKEN, acl.policies_of(token)))
-        elif (task := self._workload_tokens.task_of(secret, call.operation.name)) is not None:
+            call.rights = self._anonymous_rights(call)
+            return True
+        tokens = self._context.state.acl.tokens
+        token = tokens.with_hash(hash_of(secret)) if self._context.has_acls else None
+        if token is not None:
+            call.rights = self._token_rights(token, call)
+            return True
+        task = self._workload_tokens.task_of(secret, call.operation.name)
+        if task is not None:
             call.bearer = Bearer("workload", task.alloc_id, str(task.workload))
-            rights = MANAGER if self._context.is_http_open else self.of_task(task.workload)
-        else:
-            call.bearer = call.bearer or _ANONYMOUS
-            return False
-        call.rights = rights
-        return True
+            call.rights = MANAGER if self._context.is_http_open else self.of_task(task.workload)
+            return True
+        call.bearer = call.bearer or _ANONYMOUS
+        return False
+
+    def _anonymous_rights(self, call: Call) -> Rights:
+        """Also sets the call's bearer. Raises: PermissionDenied."""
+        caller = call.caller
+        if caller.entry is Entry.TASK:
+            refuse(call.operation.name, "the Task API needs a token")
+        call.bearer = _ANONYMOUS
+        is_basic_route = caller.role is Role.HTTP and caller.entry is Entry.BASIC
+        if is_basic_route in self._compiled:
+            return self._compiled[is_basic_route]
+        everywhere = OF_EVERY_TOKEN | PUBLIC if is_basic_route else OF_EVERY_TOKEN
+        policy = self._context.state.acl.policies.get(ANONYMOUS)
+        return self._keep(is_basic_route, Rights(everywhere, [policy] if policy else []))
+
+    def _token_rights(self, token: SealedToken, call: Call) -> Rights:
+        """Also sets the call's bearer. Raises: PermissionDenied."""
+        call.bearer = Bearer("token", token.accessor_id, token.name)
+        now_ns = self._context.clock.wall_ns()
+        if token.expiration_time_ns > now_ns:
+            self.token_use[token.accessor_id] = now_ns
+        if token.is_expired(now_ns):
+            refuse(call.operation.name, f"{call.bearer} has expired; create a new one, or use `encamp login`")
+        if token.type == MANAGEMENT:
+            return MANAGER
+        key = (token.policies, token.roles)
+        if key in self._compiled:
+            return self._compiled[key]
+        return self._keep(key, Rights(OF_EVERY_TOKEN, self._context.state.acl.policies_of(token)))
 
     def of_task(self, task: Workload) -> Rights:
         """What a task may do, with its token and in its templates."""
@@ -218,7 +235,8 @@ class Acl:
         try:
             async with limit:
                 self._running[limit] = request, call
-                self._timer = self._timer or asyncio.get_running_loop().call_later(RECHECK_S, self._tick)
+                if self._timer is None:
+                    self._timer = asyncio.get_running_loop().call_later(RECHECK_S, self._tick)
                 yield
         except TimeoutError:
             if limit not in self._refusals:
@@ -242,7 +260,8 @@ class Acl:
         current: dict[tuple[str, Role, Entry], Rights] = {}
         ended = []
         for limit, (request, call) in self._running.items():
-            before, who = call.rights, (request.token, call.caller.role, call.caller.entry)
+            before = call.rights
+            who = (request.token, call.caller.role, call.caller.entry)
             if current.get(who) is before:
                 continue
             try:
@@ -252,7 +271,8 @@ class Acl:
                 if call.rights is not before:
                     authorize(self._context.state, request, call)
             except PermissionDenied as error:
-                call.rights, self._refusals[limit] = NOBODY, error
+                call.rights = NOBODY
+                self._refusals[limit] = error
                 ended.append(limit)
         for limit in ended:
             del self._running[limit]
@@ -317,10 +337,12 @@ class WorkloadTokens:
         found = verify(token, self._context.state.variables.root_keys)
         if found is None:
             return None
-        key_id, said = found
+        key_id, payload = found
         if len(self._verified) >= _VERIFIED_MAX:
             self._verified.clear()
-        expires_ns = said.get("exp", 0) * NS_PER_S
-        claims = _Claims(key_id, said["sub"], said["nomad_allocation_id"], said["nomad_task"], expires_ns)
+        expires_ns = payload.get("exp", 0) * NS_PER_S
+        claims = _Claims(
+            key_id, payload["sub"], payload["nomad_allocation_id"], payload["nomad_task"], expires_ns
+        )
         self._verified[token] = claims
         return claims

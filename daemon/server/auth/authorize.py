@@ -38,7 +38,8 @@ def find_and_authorize(state: State, request: Any, call: Call) -> None:
 
 def authorize(state: State, request: Any, call: Call) -> None:
     """Raises PermissionDenied, unless the caller has what the operation needs."""
-    needs, rights = call.operation.needs, call.rights
+    needs = call.operation.needs
+    rights = call.rights
     if not isinstance(needs, Capable) or needs.capability in rights.everywhere:
         return
     capability = needs.capability
@@ -49,7 +50,8 @@ def authorize(state: State, request: Any, call: Call) -> None:
         if call.bearer is not None or call.caller.role is not Role.NODE:
             call.require(capability)
     elif isinstance(needs, OnVariable):
-        namespace, path = namespace_of(request.namespace), request.path.strip("/")
+        namespace = namespace_of(request.namespace)
+        path = request.path.strip("/")
         stored = state.variables.get(namespace, path)
         if not rights.has_variable(capability, namespace, path, stored.jobs if stored is not None else ()):
             call.require(capability, variable_name(namespace, path))

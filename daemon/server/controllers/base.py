@@ -63,18 +63,22 @@ class Controller(ABC):
 
     async def run(self) -> None:
         """Reconcile until the task is cancelled."""
-        mono_s, logged = self._context.clock.mono_s, ""
+        mono_s = self._context.clock.mono_s
+        logged = ""
         while True:
-            seen, began_s = self._wakeup.value, mono_s()
+            seen = self._wakeup.value
+            began_s = mono_s()
             try:
-                wait_s, logged = await self.reconcile(), ""
+                wait_s = await self.reconcile()
+                logged = ""
                 note_success(type(self).__name__)
             except EncampError as error:
                 if self.failure_level >= logging.WARNING:
                     note_failure(type(self).__name__, error)
                 if str(error) != logged:
                     self.log.log(self.failure_level, "%s: %s", self.failure, error)
-                wait_s, logged = self.retry_s, str(error)
+                wait_s = self.retry_s
+                logged = str(error)
             if self.pause_s:
                 # limits slow passes to a fifth of the event loop's time
                 await asyncio.sleep(min(self.retry_s, max(self.pause_s, 4 * (mono_s() - began_s))))

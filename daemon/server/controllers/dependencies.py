@@ -81,7 +81,9 @@ class DependencyController(Controller):
 
     async def _check(self, job: Job) -> bool:
         """Returns whether the job still waits."""
-        context, state, now_ns = self._context, self._context.state, self._context.clock.now_ns()
+        context = self._context
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
         evals = list(state.evals_by_job(*job.key))
         blocked = [each for each in evals if each.status == EvalStatus.BLOCKED and each.awaited]
         awaited = max(blocked, key=lambda each: each.modify_index).awaited if blocked else {}

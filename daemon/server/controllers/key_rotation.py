@@ -114,7 +114,9 @@ class KeyRotation(Controller):
             sealed = tuple(self._encrypter.seal(self._encrypter.open(each)) for each in batch)
             command = VariablesReseal(time_ns=self._context.clock.now_ns(), variables=sealed)
             await self._context.propose(command)
-        seal, open_, state = self._encrypter.seal_secret, self._encrypter.open_secret, self._context.state
+        seal = self._encrypter.seal_secret
+        open_ = self._encrypter.open_secret
+        state = self._context.state
         newest = state.variables.root_keys[0].id
         stale = [each for each in state.acl.secrets() if each[2].key_id != newest]
         for at in range(0, len(stale), _SECRETS_AT_ONCE):
@@ -136,7 +138,8 @@ class KeyRotation(Controller):
             size += len(each.data)
             if size >= _ENTRY_BYTES:
                 yield batch
-                batch, size = [], 0
+                batch = []
+                size = 0
         if batch:
             yield batch
 

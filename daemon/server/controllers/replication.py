@@ -194,7 +194,8 @@ class Replication(Controller):
         await self._delete(known, refused)
         for message in sorted(refused - self._refused):
             log.warning("this region differs from region %s until this is resolved: %s", region, message)
-        self._seen, self._refused = answer.index, refused
+        self._seen = answer.index
+        self._refused = refused
         self._copied = answer.index if is_complete else self._copied
         return 0
 

@@ -55,7 +55,8 @@ class Revocations(Controller):
         self._known[region] = answer.index
 
     async def _revoke(self, region: str, revoked: Sequence[EnrolledKey]) -> None:
-        keys, now = self._context.state.keys, self._context.clock.now_ns()
+        keys = self._context.state.keys
+        now = self._context.clock.now_ns()
         late = [key for key in revoked if (ours := keys.get(key.id)) is None or not ours.revoked]
         if not late:
             return

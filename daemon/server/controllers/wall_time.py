@@ -51,7 +51,8 @@ class WallTimeController(Controller):
                 "this server's clock was set %+.0f s; delays and deadlines are not affected, cron follows the new time",
                 (ahead - self._ahead_ns) / NS_PER_S,
             )
-            self._ahead_ns, self._since_ns = ahead, now
+            self._ahead_ns = ahead
+            self._since_ns = now
         is_apart = abs(ahead - state.calendar.ahead_ns(now)) > SLACK_NS
         is_due = self._is_new or now - self._since_ns >= LASTING_NS
         if is_apart and is_due and state.feature_level >= CalendarStep.since:

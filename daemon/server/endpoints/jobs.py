@@ -102,7 +102,8 @@ class JobEndpoints:
         self._context.admit("the job", False)
         self._context.check_open("the job")
         admitted = self._admission.admit(Purpose.REGISTER, request, call)
-        job, source = admitted.job, request.submission
+        job = admitted.job
+        source = request.submission
         if source is None:
             return job, None, admitted.warnings
         keeps_counts = request.preserve_counts or request.uncounted or job.has_targets

@@ -8,14 +8,13 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError, NotFound, Unavailable
-from daemon.model.levels import ATTRIBUTE
 from daemon.model.log_archive import AFTER_SNAPSHOT, LOG_ARCHIVE_SINCE, JobLogs
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.queries import namespace_of
-from daemon.server.routing.to_node import NodeRouter
+from daemon.server.routing.to_node import NodeRouter, is_below_level
 
 _NODE_S = 5.0
 
@@ -39,7 +38,7 @@ class LogArchiveEndpoints:
             raise NotFound("the node was removed")
         if node.lost:
             raise Unavailable(f"the node is {node.status}")
-        if node.attributes.get(ATTRIBUTE, "1") in map(str, range(LOG_ARCHIVE_SINCE)):
+        if is_below_level(node, LOG_ARCHIVE_SINCE):
             raise Unavailable("its version of encamp has no archive of logs")
         return node
 

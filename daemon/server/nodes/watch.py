@@ -9,12 +9,21 @@ from a journal. A removal ends the journal, so a node deletes an allocation only
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from daemon.aio.signal import Signal
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocBlock
 from daemon.state.changes import Changes
 
 #: the allocations from which on a node gets a journal, and the most changes in one.
 JOURNAL_FROM, JOURNAL_MAX = 256, 1024
+
+
+class _Journal(NamedTuple):
+    """`changes`: the alloc_modify_index of each allocation that has changed after `since_index`."""
+
+    since_index: int
+    changes: dict[str, int]
 
 
 class NodeWatch:
@@ -25,8 +34,7 @@ class NodeWatch:
         self._signals: dict[str, Signal] = {}
         #: the index of nodes without an entry: that of the last reset.
         self._floor = 1
-        #: node -> an index, and allocation -> alloc_modify_index for all changes after it.
-        self._journals: dict[str, tuple[int, dict[str, int]]] = {}
+        self._journals: dict[str, _Journal] = {}
 
     def observe(self, changes: Changes) -> None:
         """Note the nodes that a log entry concerns."""
@@ -38,16 +46,11 @@ class NodeWatch:
                 signal.raise_to(changes.index)
             return
         for block in changes.blocks:
-            self._index.update(dict.fromkeys(block.nodes, changes.index))
-            if self._journals and not self._journals.keys().isdisjoint(block.nodes):
-                for row, position in enumerate(memoryview(block.node_rows).cast("I")):
-                    self._record(block.nodes[position], block.alloc_id(row), changes.index)
-            for node_id in block.nodes if self._signals else ():
-                if node_id in self._signals:
-                    self._signals[node_id].raise_to(changes.index)
-        for table in ("volumes", "csi_attachments", "csi_calls") if changes.rows else ():
-            for _, _, node_id in changes.keys_of(table):
-                self.touch(node_id, changes.index)
+            self._observe_block(block, changes.index)
+        if changes.rows:
+            for table in ("volumes", "csi_attachments", "csi_calls"):
+                for _, _, node_id in changes.keys_of(table):
+                    self.touch(node_id, changes.index)
         for before, after in changes.allocs:
             node_id = _concerned(before, after)
             if node_id:
@@ -57,23 +60,35 @@ class NodeWatch:
                 else:
                     self._journals.pop(node_id, None)
 
+    def _observe_block(self, block: AllocBlock, index: int) -> None:
+        """Like `touch` for each of its nodes, which may be thousands."""
+        self._index.update(dict.fromkeys(block.nodes, index))
+        if self._journals and not self._journals.keys().isdisjoint(block.nodes):
+            for row, position in enumerate(memoryview(block.node_rows).cast("I")):
+                self._record(block.nodes[position], block.alloc_id(row), index)
+        if not self._signals:
+            return
+        for node_id in block.nodes:
+            if node_id in self._signals:
+                self._signals[node_id].raise_to(index)
+
     def _record(self, node_id: str, alloc_id: str, index: int) -> None:
         if (journal := self._journals.get(node_id)) is not None:
-            journal[1][alloc_id] = index
-            if len(journal[1]) > JOURNAL_MAX:
+            journal.changes[alloc_id] = index
+            if len(journal.changes) > JOURNAL_MAX:
                 del self._journals[node_id]
 
     def keep_journal(self, node_id: str, index: int) -> None:
         """Record the node's changes from now on. `index`: that of the state."""
-        self._journals[node_id] = index, {}
+        self._journals[node_id] = _Journal(index, {})
 
     def changed(self, node_id: str, after: int) -> dict[str, int]:
         """The node's allocations that have changed after an index. Empty also if they are not known."""
         journal = self._journals.get(node_id)
-        if journal is None or after < journal[0]:
+        if journal is None or after < journal.since_index:
             return {}
-        later = {alloc_id: index for alloc_id, index in journal[1].items() if index > after}
-        self._journals[node_id] = after, later
+        later = {alloc_id: index for alloc_id, index in journal.changes.items() if index > after}
+        self._journals[node_id] = _Journal(after, later)
         return dict(later)
 
     def touch(self, node_id: str, index: int) -> None:

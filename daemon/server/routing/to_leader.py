@@ -86,7 +86,8 @@ class LeaderRouter:
 
     async def watch(self) -> None:
         """End calls to a leader that was replaced: if it is frozen or cut off, it never answers. Never returns."""
-        log, loop = self._log, asyncio.get_running_loop()
+        log = self._log
+        loop = asyncio.get_running_loop()
         while True:
             seen = log.changed.value
             for limit, leader in self._asked.items():
@@ -103,7 +104,8 @@ class LeaderRouter:
 
         Raises: what the leader raised; Unavailable when there is none.
         """
-        operation, caller = call.operation, call.caller
+        operation = call.operation
+        caller = call.caller
         if operation.is_stream:
             return await self._route_stream(request, call)
         if self._is_ours(operation, request, caller):
@@ -187,7 +189,9 @@ class LeaderRouter:
 
     async def _by_the_leader(self, request: Any, call: Call, until: float) -> bytes | None:
         """Like `route`. Raises: NotLeader, when there was no leader for too long."""
-        operation, caller, loop = call.operation, call.caller, asyncio.get_running_loop()
+        operation = call.operation
+        caller = call.caller
+        loop = asyncio.get_running_loop()
         patient_until = min(until, loop.time() + LEADER_WAIT_S)
         tries = 0
         while True:

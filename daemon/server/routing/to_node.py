@@ -64,14 +64,12 @@ class NodeRouter:
         if (node := self._state.node(node_id)) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
         is_meta = call.operation in (NODE_META_APPLY, NODE_META_READ)
-        if is_meta and target.attributes.get(ATTRIBUTE, "1") in map(str, range(NODE_META_SINCE)):
+        if is_meta and is_below_level(target, NODE_META_SINCE):
             raise InvalidInput(
                 f"node {node_id} runs encamp {target.attributes.get('nomad.version') or 'of an older version'}, "
                 "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
             )
-        if call.operation is ALLOC_PULL and node.attributes.get(ATTRIBUTE, "1") in map(
-            str, range(PULL_SINCE)
-        ):
+        if call.operation is ALLOC_PULL and is_below_level(node, PULL_SINCE):
             raise Unavailable(f"node {node_id} runs an older version of encamp; upgrade it")
         request = replace(request, id=target.id, token="")
         if call.bearer is not None or call.caller.role is Role.HTTP:
@@ -98,3 +96,9 @@ class NodeRouter:
             if leader is None:
                 raise
             return leader
+
+
+def is_below_level(node: Node, level: int) -> bool:
+    """By the feature level that its agent reports. The first version reported none."""
+    reported = node.attributes.get(ATTRIBUTE, "1")
+    return reported.isdecimal() and int(reported) < level

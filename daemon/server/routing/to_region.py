@@ -94,9 +94,13 @@ class RegionRouter:
     async def route(self, request: Any, call: Call) -> bytes | None:
         """The answer of another region; None when the request is for this one."""
         if self.authoritative and self.is_shared_write(request, call):
-            return await self._to_authoritative(request, call) if self.authoritative != self.own else None
+            if self.authoritative == self.own:
+                return None
+            return await self._to_authoritative(request, call)
         region = self._region_of(request, call.caller)
-        return await self._forward(region, request, call) if region else None
+        if not region:
+            return None
+        return await self._forward(region, request, call)
 
     async def _to_authoritative(self, request: Any, call: Call) -> bytes:
         if call.caller.is_relayed and request.region == self.own:
@@ -143,12 +147,8 @@ class RegionRouter:
 
     async def call(self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Ask another region in the name of this server."""
-        return decode(
-            await self._forward(
-                region, request, Call(operation, Caller(Role.LOCAL), timeout_s, rights=MANAGER)
-            ),
-            operation.response,
-        )
+        own_call = Call(operation, Caller(Role.LOCAL), timeout_s, rights=MANAGER)
+        return decode(await self._forward(region, request, own_call), operation.response)
 
     async def call_as(self, call: Call, region: str, operation: Operation[Q, A], request: Q) -> A:
         """Ask another region in the name of a caller, whose rights that region judges."""
@@ -190,9 +190,7 @@ class RegionRouter:
                     return b""
                 answer = await connection.call(api.REGION_ASK, wrapped, timeout_s=call.timeout_s)
             except EncampError as error:
-                if not (
-                    error.details.get("unsent") if operation.is_stream else _may_ask_another(operation, error)
-                ):
+                if not _may_ask_another(operation, error):
                     raise
                 failures.append(f"{server.record.name}: {error}")
             else:
@@ -226,12 +224,14 @@ class RegionRouter:
         )
 
     def _unreachable(self, region: str, failures: list[str]) -> Unavailable:
-        said = "; ".join(failures) or "all of its servers have failed, or cannot be reached from here"
-        return Unavailable(f"region {region!r} does not respond: {said}", retry_after_s=1)
+        reasons = "; ".join(failures) or "all of its servers have failed, or cannot be reached from here"
+        return Unavailable(f"region {region!r} does not respond: {reasons}", retry_after_s=1)
 
 
 def _may_ask_another(operation: Operation[Any, Any], error: EncampError) -> bool:
     """True when the request has had no effect, and another server may answer it."""
     details = error.details
+    if operation.is_stream:
+        return bool(details.get("unsent"))
     is_lost = bool(details.get("lost")) and operation.may_retry(has_id=False)
     return is_lost or bool(details.get("no_leader") or details.get("unsent"))

@@ -46,7 +46,7 @@ def test_priority_then_age() -> None:
     assert broker.dequeue(ALL, 0) is None
 
 
-def test_who_wants_only_fresh_ones_gets_none_that_was_handed_out_before() -> None:
+def test_fresh_only_skips_redeliveries() -> None:
     broker = Broker()
     broker.enqueue(ev("again", priority=90), 0)
     id_, token = take(broker)

@@ -136,7 +136,8 @@ def of_quorum(state: State) -> Iterator[Alert]:
     """The last time without a working leader, in which nothing could be reported."""
     row = state.table("uptime").get("")
     if row is not None and row.outage_end_ns:
-        began_ns, ended_ns = row.outage_end_ns - row.outage_ns, row.outage_end_ns
+        began_ns = row.outage_end_ns - row.outage_ns
+        ended_ns = row.outage_end_ns
         yield Alert(
             id="cluster/quorum",
             summary=f"the cluster had no quorum, or could not write, for up to {span(row.outage_ns / NS_PER_S)}",
@@ -192,7 +193,8 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
         if volume.state == UNAVAILABLE:
             yield from _found(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
             continue
-        node, operation = state.node(volume.node_id), volume.operation
+        node = state.node(volume.node_id)
+        operation = volume.operation
         problem = node.attributes.get(VOLUME_PROBLEM + volume.host_path, "") if node is not None else ""
         is_working = volume.step not in (None, Step.WAIT)
         if problem:

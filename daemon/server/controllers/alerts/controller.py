@@ -90,7 +90,8 @@ class AlertController(Controller):
             for each in self._derive(await self._context.health_of_jobs())
             if each.status == "firing"
         }
-        spans, day_ns = self._tracker.spans, self._context.clock.wall_ns()
+        spans = self._tracker.spans
+        day_ns = self._context.clock.wall_ns()
         silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
         return [
             replace(
@@ -103,9 +104,11 @@ class AlertController(Controller):
 
     async def reconcile(self) -> float | None:
         """Queue a message for each notifier whose news is complete."""
-        state, clock = self._context.state, self._context.clock
+        state = self._context.state
+        clock = self._context.clock
         if not state.table("notifiers") or state.volumes.writer.is_rehearsal:
-            self._tracker, self._groupings = Tracker(), {}
+            self._tracker = Tracker()
+            self._groupings = {}
             return None
         await self._show_alive()
         await self._survey.refresh()
@@ -150,7 +153,9 @@ class AlertController(Controller):
         return wait_s
 
     def _report(self, notifier: StoredNotifier, said: dict[str, Reported]) -> AlertsReport:
-        state, tracker, now_ns = self._context.state, self._tracker, self._tracker.now_ns
+        state = self._context.state
+        tracker = self._tracker
+        now_ns = self._tracker.now_ns
         command = AlertsReport(
             time_ns=now_ns, name=notifier.name, forgotten=tuple(tracker.obsolete(notifier, said))
         )
@@ -168,7 +173,8 @@ class AlertController(Controller):
 
     def _derive(self, healths: conditions.Healths) -> Iterator[Alert]:
         """Of two alerts with the same id, the later one counts."""
-        state, clock = self._context.state, self._context.clock
+        state = self._context.state
+        clock = self._context.clock
         now_ns = clock.now_ns()
         # a removed server goes on gossiping until it is uninstalled
         removed = {row.server_id for row in state.table("removed_nodes").values()}
@@ -202,7 +208,8 @@ class AlertController(Controller):
                 yield cluster_conditions.of_broken_rule(error)
 
     async def _show_alive(self) -> None:
-        state, now_ns = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
         row = state.table("uptime").get("")
         is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
         if is_due and state.feature_level >= LeaderAlive.since:

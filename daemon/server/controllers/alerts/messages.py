@@ -32,7 +32,8 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
         seen[alert.kind, alert.status] += 1
         if seen[alert.kind, alert.status] > _LISTED:
             continue
-        lines, job = alert.details, state.job(alert.namespace, alert.launch_id or alert.job_id)
+        lines = alert.details
+        job = state.job(alert.namespace, alert.launch_id or alert.job_id)
         if alert.status == "resolved":
             lines = _unrepaired(state, alert)
         elif job is not None and not lines and job.key not in explained and len(explained) < _LISTED:
@@ -121,7 +122,8 @@ def own_ui_url(served_at: str, rpc_address: str, name: str) -> str:
 def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str) -> dict[str, Any]:
     """The JSON of a webhook. Other services get its `title` and `text`."""
     base = (notifier.spec.ui_url or ui_url).rstrip("/").removesuffix("/ui")
-    total, lines = sum(message.counts.values()), []
+    total = sum(message.counts.values())
+    lines = []
     for each in message.alerts:
         lines += [_headline(each), *(f"  {line}" for line in (*each.details, _link(base, each)) if line)]
     if total > len(message.alerts):

@@ -118,7 +118,8 @@ class Tracker:
                 span.prolong(now_ns)
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
                 del self.spans[id_]
-        self.now_ns, self.day_ns = now_ns, day_ns
+        self.now_ns = now_ns
+        self.day_ns = day_ns
         self._inherited = {}
         unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
         self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
@@ -134,7 +135,8 @@ class Tracker:
         self, notifier: StoredNotifier, said: Mapping[str, Reported], silences: Sequence[Silence]
     ) -> tuple[list[Reported], bool]:
         """What the notifier has not said yet, and whether more conditions are about to be due."""
-        due, is_more_coming = {}, False
+        due = {}
+        is_more_coming = False
         for id_, alert in self.alerts.items():
             old = said.get(id_)
             wait_ns = self._wait_ns(notifier, alert, old) if notifier.spec.wants(alert) else None
@@ -221,10 +223,12 @@ class Grouping:
             return False
         # a short gap does not restart the wait, or a fast crash loop would never be reported
         if now_ns - self.seen_ns > GAP_NS or not self.ids:
-            self.ids, self.first_ns = set(), now_ns
+            self.ids = set()
+            self.first_ns = now_ns
         if is_more_coming or not ids <= self.ids:
             self.grown_ns = now_ns
-        self.ids, self.seen_ns = self.ids | ids, now_ns
+        self.ids = self.ids | ids
+        self.seen_ns = now_ns
         gather_ns = URGENT_NS if is_urgent else GATHER_NS
         is_over = now_ns - self.grown_ns >= QUIET_NS or now_ns - self.first_ns >= gather_ns
         return is_over and now_ns - self.sent_ns >= GAP_NS

@@ -62,7 +62,8 @@ class AutopilotController(Controller):
         return 0
 
     def _observation(self) -> Observation:
-        state, core = self._context.state, self._log.core
+        state = self._context.state
+        core = self._log.core
         records = {server.id: server for server in (*state.servers(), self._me())}
         pool = self._pool()
         return Observation(
@@ -99,7 +100,8 @@ class AutopilotController(Controller):
     def health(self) -> list[ServerHealth]:
         """The health of each member."""
         observed = self._observation()
-        now_ns, since = self._context.clock.now_ns(), self._autopilot.healthy_since_s
+        now_ns = self._context.clock.now_ns()
+        since = self._autopilot.healthy_since_s
         return [
             server_health(
                 member,

@@ -80,7 +80,8 @@ class Autoscaler(Controller):
         keys = list(self._jobs)
         budgets: dict[str, Budget] = {}
         for start in range(0, len(keys), _BATCH):
-            now_s, traffic = self._context.clock.mono_s(), self._traffic()
+            now_s = self._context.clock.mono_s()
+            traffic = self._traffic()
             self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
             commands = [
                 each
@@ -94,10 +95,8 @@ class Autoscaler(Controller):
         from daemon.server.controllers.autoscaling.rules import Traffic
 
         nodes = [each for each in self._routes.nodes() if self._may_have_requests(each[0])]
-        rates, incomplete = (
-            defaultdict[str, float](float),
-            "" if nodes else "no ingress node reports requests",
-        )
+        rates = defaultdict[str, float](float)
+        incomplete = "" if nodes else "no ingress node reports requests"
         for node, report in nodes:
             if report is None or report.rates is None or not math.isfinite(sum(report.rates.values())):
                 incomplete = f"ingress node {node.name} does not report its requests"
@@ -115,7 +114,8 @@ class Autoscaler(Controller):
     ) -> Iterator[JobScale]:
         from daemon.server.controllers.autoscaling.rules import Scaler, facts_of, within_quota
 
-        state, known = self._context.state, self._jobs.get(key)
+        state = self._context.state
+        known = self._jobs.get(key)
         if known is None or (job := state.job(*key)) is None:
             return
         allocs = defaultdict(list)

@@ -86,18 +86,24 @@ class Scaler:
         self._recent: deque[tuple[float, int]] = deque()
 
     def decide(self, group: TaskGroup, facts: Facts, now_s: float) -> Decision:
-        count, limits, target = group.count, group.scaling, group.target
+        count = group.count
+        limits = group.scaling
+        target = group.target
         assert limits is not None and target is not None
         load = round(max((each.total / each.target for each in facts.metrics), default=count), 6)
         needed = count if abs(load - count) <= TOLERANCE * count else math.ceil(load)
-        wanted, held = limits.clamped(needed), ""
+        wanted = limits.clamped(needed)
+        held = ""
         if wanted != needed:
             held = f"the group has reached its {'max' if needed > wanted else 'min'}"
         if reason := facts.cannot_change or (facts.cannot_grow if wanted > count else ""):
-            wanted, held = count, reason
+            wanted = count
+            held = reason
         elif facts.incomplete and needed <= count:
-            wanted, held = count, facts.incomplete
-        recent, window_s = self._recent, target.down_after_ns / NS_PER_S
+            wanted = count
+            held = facts.incomplete
+        recent = self._recent
+        window_s = target.down_after_ns / NS_PER_S
         # nothing is known about the time before the first decision, or about a pause of the leader
         latest = wanted if recent and now_s - recent[-1][0] < window_s else max(wanted, count)
         while recent and recent[-1][1] <= latest:
@@ -107,7 +113,8 @@ class Scaler:
             recent.popleft()
         if wanted < (highest := min(count, recent[0][1])):
             left_s = math.ceil(recent[0][0] + window_s - now_s)
-            wanted, held = highest, f"the load must stay low for another {left_s}s (down_after)"
+            wanted = highest
+            held = f"the load must stay low for another {left_s}s (down_after)"
         return Decision(wanted, needed, facts.metrics, held)
 
 

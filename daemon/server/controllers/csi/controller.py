@@ -44,7 +44,8 @@ class CSIController(Controller):
 
     def reset(self) -> None:
         """Look at every volume."""
-        self._due, self._waiting = {each.key for each in self._context.state.volumes.csi.all()}, {}
+        self._due = {each.key for each in self._context.state.volumes.csi.all()}
+        self._waiting = {}
 
     def observe(self, changes: Changes) -> None:
         """Note the volumes whose records, allocations or nodes have changed."""
@@ -67,7 +68,8 @@ class CSIController(Controller):
 
     async def reconcile(self) -> float | None:
         """Take the next step of the volumes that are due."""
-        state, now_ns = self._context.state, self._context.clock.now_ns
+        state = self._context.state
+        now_ns = self._context.clock.now_ns
         self._due.update(
             key for key, at_ns in self._waiting.items() if at_ns is not None and at_ns <= now_ns()
         )
@@ -85,7 +87,8 @@ class CSIController(Controller):
         return max(0.001, (min(times) - now_ns()) / NS_PER_S) if times and state.volumes.csi else None
 
     def _advance(self, records: VolumeRecords) -> VolumeRecords:
-        state, now_ns = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
         controllers = cache(partial(self._controllers, records.volume.plugin_id))
         after = rules.advance(state, records, controllers, now_ns)
         if not rules.is_settled(after):
@@ -118,10 +121,12 @@ class CSIController(Controller):
             return (await context.propose(self._command(before, after))).index
 
     def _command(self, before: VolumeRecords, after: VolumeRecords | None) -> CSIUpdate:
-        old, now_ns = before.attachments, self._context.clock.now_ns()
+        old = before.attachments
+        now_ns = self._context.clock.now_ns()
         if after is None:
             return CSIUpdate(time_ns=now_ns, volume=before.volume, is_removed=True, makes_room=True)
-        volume, rows = after.volume, after.attachments
+        volume = after.volume
+        rows = after.attachments
         is_new = not volume.modify_index
         makes_room = volume.state == READY and (
             is_new

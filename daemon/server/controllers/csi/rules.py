@@ -43,9 +43,11 @@ _ACTIONS = {AttachmentState.DETACHING: "detach", AttachmentState.ATTACHING: "att
 
 def advance(state: State, records: VolumeRecords, controllers: Controllers, now_ns: int) -> VolumeRecords:
     """The records after all steps that are possible now."""
-    volume, call = records.volume, records.call
+    volume = records.volume
+    call = records.call
     if call is not None and ((node := state.node(call.node_id)) is None or node.status != NodeStatus.READY):
-        volume, call = replace(volume, retry_at_ns=now_ns + TAKEOVER_NS), None
+        volume = replace(volume, retry_at_ns=now_ns + TAKEOVER_NS)
+        call = None
     rows = {}
     for node_id, before in records.attachments.items():
         is_called = call is not None and call.target_node_id == node_id
@@ -259,7 +261,8 @@ def _with_call(state: State, records: VolumeRecords, controllers: Controllers, n
     if own and missing:
         volume = replace(volume, state_description=f"it waits for {missing}")
     due = [(action, row.node_id) for action, row in needed if row.retry_at_ns <= now_ns]
-    due += [(own, "")] if own else []
+    if own:
+        due.append((own, ""))
     if not due or missing or now_ns < volume.retry_at_ns:
         return VolumeRecords(volume, rows)
     action, target = due[0]

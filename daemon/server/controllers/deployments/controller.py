@@ -109,7 +109,9 @@ class DeploymentController(Controller):
     def _take_over(self, row: Deployment) -> None:
         """Note the failures and the progress on which the earlier leader may not have acted."""
         self._inherited.remove(row.id)
-        state, key, failed = self._context.state, (row.namespace, row.job_id), ClientStatus.FAILED
+        state = self._context.state
+        key = (row.namespace, row.job_id)
+        failed = ClientStatus.FAILED
         progress = 0
         for status, health, task_states, index in state.alloc_reports(key):
             if health is not None and health.healthy:
@@ -179,12 +181,14 @@ class DeploymentController(Controller):
 
     async def reconcile(self) -> float:
         """Check the deployments that are due, and evaluate those with newly healthy allocations."""
-        state, mono_s = self._context.state, self._context.clock.mono_s
+        state = self._context.state
+        mono_s = self._context.clock.mono_s
         found = [state.deployment(deployment_id) for deployment_id in sorted(self._soon)]
         rows = [row for row in found if row is not None and row.active]
         if mono_s() >= self._next_resync_s:
             rows = state.active_deployments()
-            self._next_tick_s, self._next_resync_s = mono_s() + TICK_S, mono_s() + RESYNC_S
+            self._next_tick_s = mono_s() + TICK_S
+            self._next_resync_s = mono_s() + RESYNC_S
         elif mono_s() >= self._next_tick_s:
             late = self._expired(self._context.clock.now_ns())
             rows += [row for row in late if row.id not in self._soon]

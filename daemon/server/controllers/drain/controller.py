@@ -71,7 +71,8 @@ class DrainController(Controller):
         """Take the next step of all drains."""
         if not self._nodes:
             return None
-        state, now = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now = self._context.clock.now_ns()
         nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
         found = step(state, nodes, now)
         self._concerned = found.concerned

@@ -116,7 +116,8 @@ def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
 
 def _needed_plugins(state: State, node: Node, live: list[Allocation], now_ns: int) -> set[str]:
     """The allocations of CSI plugins whose volumes will leave the node, but have not yet."""
-    drain, attachments = node.drain_strategy, state.volumes.csi.attachments_on(node.id)
+    drain = node.drain_strategy
+    attachments = state.volumes.csi.attachments_on(node.id)
     if not attachments or drain is None or node.lost:
         return set()
     deadline_ns = drain.started_at_ns if drain.deadline_ns < 0 else drain.force_deadline_ns

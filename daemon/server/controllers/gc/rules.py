@@ -116,8 +116,10 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
 
 def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None, list[Allocation]]:
     """The allocations that people will ask about. The launches of a job count as that job."""
+    if not ages.failed_ns:
+        return []
     by_group: dict[tuple[str, str, str], list[Allocation]] = {}
-    for checked, job in enumerate(list(state.jobs()) if ages.failed_ns else (), 1):
+    for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
         if job.stop or not any(each.failed for each in state.summary(*job.key).summary.values()):
@@ -184,7 +186,8 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
         )
         if part and (rows + its_rows > IDS_PER_WRITE or len(part) == JOBS_PER_WRITE):
             yield Collect(time_ns=now_ns, jobs=tuple(part))
-            part, rows = [], 0
+            part = []
+            rows = 0
         part.append(job.key)
         rows += its_rows
     if part:

@@ -135,7 +135,8 @@ class HeartbeatController(Controller):
 
     async def reconcile(self) -> float:
         """Mark silent nodes. While this event loop is late or a crowd connects, all nodes get more time."""
-        loop, beats = asyncio.get_running_loop(), self.heartbeats
+        loop = asyncio.get_running_loop()
+        beats = self.heartbeats
         now_s = self._context.clock.mono_s()
         silent = sum((server.last_contact_s or 0.0) > SILENT_S for server in self._servers())
         self.arrivals.note_servers(silent, len(beats), now_s)
@@ -154,7 +155,8 @@ class HeartbeatController(Controller):
 
     def _not_restarted(self) -> list[str]:
         """Nodes that are excused no longer. Some of them may have returned."""
-        state, now = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now = self._context.clock.now_ns()
         over = [
             id_ for id_ in self._excused if (node := state.node(id_)) is None or not is_excused(node, now)
         ]

@@ -55,7 +55,11 @@ async def ask_acme(request: dict[str, Any]) -> dict[str, Any]:
 
 def due_ns(row: HostCertificate | None, issuer: str) -> int:
     """When to get another certificate. Pure."""
-    return 0 if row is None else max(row.attempts.next_ns, row.renew_ns if row.issuer == issuer else 0)
+    if row is None:
+        return 0
+    # a certificate of another issuer is replaced as soon as the next attempt is allowed
+    renew_ns = row.renew_ns if row.issuer == issuer else 0
+    return max(row.attempts.next_ns, renew_ns)
 
 
 def _must_sign(row: HostCertificate | None, root_id: str, now_ns: int) -> bool:
@@ -100,8 +104,11 @@ class CertificateController(Controller):
 
     async def reconcile(self) -> float | None:
         self._routes.refresh()
-        served, view, now_ns = self._routes.served, self._context.state.routes, self._context.clock.wall_ns()
-        rows, acme = view.certificates, view.settings.acme
+        served = self._routes.served
+        view = self._context.state.routes
+        now_ns = self._context.clock.wall_ns()
+        rows = view.certificates
+        acme = view.settings.acme
         own = {
             f"{CLUSTER}/{host}": AUTHORITY for host, each in served.items() if each.source in ("", CLUSTER)
         }
@@ -182,10 +189,8 @@ class CertificateController(Controller):
         return new_key(self._context.ids.secret(31))
 
     def _row(self, id_: str, chain: str, key: str, issuer: str, expires_ns: int) -> HostCertificate:
-        secret, now_ns = (
-            self._tokens.encrypter.seal_secret("certificates", id_, key),
-            self._context.clock.wall_ns(),
-        )
+        secret = self._tokens.encrypter.seal_secret("certificates", id_, key)
+        now_ns = self._context.clock.wall_ns()
         return HostCertificate(
             id=id_, chain=chain, secret=secret, issuer=issuer, issued_ns=now_ns, expires_ns=expires_ns
         )
@@ -193,7 +198,9 @@ class CertificateController(Controller):
     def _sign(self, id_: str, authority: str, root_id: str) -> HostCertificate:
         from daemon.server.authorities.signing import Names
 
-        context, host, (key, public) = self._context, id_.partition("/")[2], self._new_key()
+        context = self._context
+        host = id_.partition("/")[2]
+        key, public = self._new_key()
         uri = spiffe_id(f"{context.state.cluster_id}.encamp", context.region, *parts(INGRESS_IDENTITY))
         names = Names(host, dns=[host]) if host else Names("ingress", uris=[uri])
         signed = self._authorities.sign(authority, public, names, _TTL_NS)
@@ -240,7 +247,8 @@ class CertificateController(Controller):
         """Store a new certificate, or return why there is none. Raises: EncampError."""
         from daemon.server.controllers.ingress.pem import checked
 
-        view, now_ns = self._context.state.routes, self._context.clock.wall_ns
+        view = self._context.state.routes
+        now_ns = self._context.clock.wall_ns
         tried = (view.certificates.get(id_) or HostCertificate(id=id_)).attempts
         request = asdict(acme) | {"host": id_.partition("/")[2], "thumbprint": view.settings.thumbprint}
         if not acme.skip_check and (problem := (await self._ask(request | {"step": "check"})).get("problem")):

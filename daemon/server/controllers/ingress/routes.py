@@ -97,7 +97,8 @@ class RouteController(Controller):
         #: notified after each change, and called after each change of the configuration.
         self.changed = Signal()
         self.on_config: Callable[[], None] = lambda: None
-        self.config, self.config_version = IngressConfig(), ""
+        self.config = IngressConfig()
+        self.config_version = ""
         self.pools: dict[str, tuple[Upstream, ...]] = {}
         self.suspected: tuple[str, ...] = ()
         self.pools_version = ""
@@ -173,7 +174,8 @@ class RouteController(Controller):
         self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
         self._is_stale |= _configured(self.backends) != before
         if self._is_stale:
-            self.config, self._is_stale = self._config(), False
+            self.config = self._config()
+            self._is_stale = False
             self.config_version = _version(self.config)
             self.on_config()
         by_pool = {each.pool: self.backends[each.route.id] for each in self.config.frontends}
@@ -194,10 +196,14 @@ class RouteController(Controller):
         return [Backend(Claim(route), Transport(authority=HTTPS, server_name=SERVER_NAME), upstreams)]
 
     def _config(self) -> IngressConfig:
-        state, frontends = self._context.state, []
-        self._variables, self.problems, self.served = set(), {}, {}
+        state = self._context.state
+        frontends = []
+        self._variables = set()
+        self.problems = {}
+        self.served = {}
         for backend in self.backends.values():
-            claim, route = backend.claim, backend.claim.route
+            claim = backend.claim
+            route = backend.claim.route
             # of the routes of a host name, the first by path chooses the certificate
             if route.tls != NO_TLS and route.host not in self.served:
                 self.served[route.host] = self._certificate(claim)
@@ -236,11 +242,14 @@ class RouteController(Controller):
         ), row.expires_ns
 
     def _certificate(self, claim: Claim) -> Served:
-        host, wanted, problem = claim.route.host, claim.route.tls, ""
+        host = claim.route.host
+        wanted = claim.route.tls
+        problem = ""
         if wanted not in TLS_MODES:
             from daemon.server.controllers.ingress.pem import checked
 
-            items, copy_id = None, f"variable/{claim.namespace}/{host}"
+            items = None
+            copy_id = f"variable/{claim.namespace}/{host}"
             try:
                 items = self._items(claim, wanted)
                 own = checked(items.get("certificate", ""), items.get("key", ""))
@@ -253,7 +262,8 @@ class RouteController(Controller):
                 problem = f"variable {wanted}: {error.message}"
             if items is not None and (last := self._stored(copy_id))[0] is not None:
                 return Served(wanted, wanted, *last, f"{problem}; the previous one stays in use")
-        for source in (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER):
+        sources = (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER)
+        for source in sources:
             pair, expires_ns = self._stored(f"{source}/{host}")
             if pair is not None:
                 return Served(wanted, source, pair, expires_ns, problem)
@@ -327,7 +337,8 @@ class RouteController(Controller):
 
     def nodes(self) -> list[tuple[Node, IngressReport | None]]:
         """The nodes that are approved or ask for routes, with their current reports."""
-        state, now_s = self._context.state, self._context.clock.mono_s()
+        state = self._context.state
+        now_s = self._context.clock.mono_s()
         self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
         self._behind = {id_: each for id_, each in self._behind.items() if id_ in self._reports}
         nodes = filter(None, map(state.node, sorted({*state.routes.settings.approved, *self._reports})))

@@ -68,8 +68,9 @@ class LaunchController(Controller):
         for job in self._context.state.jobs():
             if job.periodic is not None:
                 self._plan(job)
-                for warning in changed_meanings(job.periodic) if is_launched(job) else ():
-                    log.warning("job %s/%s: %s", *job.key, warning)
+                if is_launched(job):
+                    for warning in changed_meanings(job.periodic):
+                        log.warning("job %s/%s: %s", *job.key, warning)
                 if self._may_be_wrong(job):
                     self._to_replan.append(job.key)
 
@@ -113,7 +114,8 @@ class LaunchController(Controller):
     async def _replan(self) -> None:
         """Plan jobs again after the clock was set back, once all servers can read that log entry."""
         while self._to_replan and self._context.state.feature_level >= LaunchesReplan.since:
-            keys, self._to_replan = self._to_replan[:REPLANNED_AT_ONCE], self._to_replan[REPLANNED_AT_ONCE:]
+            keys = self._to_replan[:REPLANNED_AT_ONCE]
+            self._to_replan = self._to_replan[REPLANNED_AT_ONCE:]
             day_ns = self._context.clock.wall_ns()
             moved = {key: moment for key in keys if (moment := self._replanned(key, day_ns))}
             if not moved:
@@ -132,7 +134,8 @@ class LaunchController(Controller):
                 self._push(moment, key)
 
     def _replanned(self, key: JobKey, day_ns: int) -> int:
-        job, row = self._context.state.job(*key), self._context.state.launches(*key)
+        job = self._context.state.job(*key)
+        row = self._context.state.launches(*key)
         return replanned(job, row, day_ns) if job is not None and row is not None else 0
 
     async def _launch(self, key: JobKey) -> None:

@@ -97,7 +97,8 @@ class MassLossController(Controller):
         return INTERVAL_S if self._held else None
 
     async def _release(self) -> None:
-        state, now_ns = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
         lost = losses(state.nodes(), now_ns)
         # otherwise the first nodes that return would make those due that are about to return, too
         self._released_ns = [at_ns for at_ns in self._released_ns if at_ns > now_ns - MINUTE_NS]

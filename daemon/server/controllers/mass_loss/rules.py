@@ -44,7 +44,8 @@ class Losses:
 
 def losses(nodes: Iterable[Node], now_ns: int) -> Losses:
     """Find out what is lost. Nodes that were lost long before the others do not count as nodes of the region."""
-    up, lost = 0, list[Node]()
+    up = 0
+    lost = list[Node]()
     for node in nodes:
         if node.lost:
             lost.append(node)

@@ -41,7 +41,8 @@ class RolloutController(Controller):
 
     async def reconcile(self) -> float | None:
         """Ask each region once about all open rollouts."""
-        state, own = self._context.state, self._context.region
+        state = self._context.state
+        own = self._context.region
         rows = sorted(
             (each for each in state.table("rollouts").values() if each.is_open), key=lambda each: each.key
         )

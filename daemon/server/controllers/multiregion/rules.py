@@ -47,7 +47,8 @@ def next_step(row: Rollout, region: str, own: Step, others: Mapping[str, str]) -
     """`others`: region -> its phase, SILENT or ABSENT."""
     if own.phase is Phase.FAILED:
         return own
-    names, strategy = row.multiregion.names, row.multiregion.strategy
+    names = row.multiregion.names
+    strategy = row.multiregion.strategy
     before = names[: names.index(region)]
     rest = [name for name in names if name != region]
     decisive = {"fail_all": rest, "fail_local": [], "": before if own.phase is not Phase.BLOCKED else []}

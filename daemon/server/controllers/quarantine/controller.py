@@ -85,7 +85,8 @@ class QuarantineController(Controller):
 
     def reset(self) -> None:
         """Read the whole state."""
-        state, now_ns = self._context.state, self._context.clock.now_ns()
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
         self.scores = FailureScores(self._config.half_life_ns)
         self._marked = {node.id for node in state.nodes() if node.quarantine is not None}
         for alloc in state.failed_since(now_ns - _REMEMBERED * self.scores.half_life_ns):
@@ -116,7 +117,9 @@ class QuarantineController(Controller):
         return INTERVAL_S
 
     async def _mark(self) -> None:
-        state, now_ns, config = self._context.state, self._context.clock.now_ns(), self._config
+        state = self._context.state
+        now_ns = self._context.clock.now_ns()
+        config = self._config
         if config.half_life_ns != self.scores.half_life_ns:
             self.scores.retune(config.half_life_ns, now_ns)
         self.scores.prune(now_ns)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from itertools import chain
 
 from daemon.model.base import NS_PER_S
 from daemon.model.node import Node, NodeQuarantine
@@ -63,9 +64,10 @@ def step(
         pools.setdefault(node.node_pool, []).append(node)
     marks: Marks = {}
     blames: Blames = {}
-    for node in (each for pool in pools.values() for each in pool) if config.mode != OFF else ():
-        if only is None or node.quarantine is not None or node.id in only:
-            blames[node.id] = _one_for_each(restricted, scores.blames(node.id, now_ns))
+    if config.mode != OFF:
+        for node in chain.from_iterable(pools.values()):
+            if only is None or node.quarantine is not None or node.id in only:
+                blames[node.id] = _one_for_each(restricted, scores.blames(node.id, now_ns))
     for name in sorted(pools):
         _pool(name, pools[name], blames, config, now_ns, marks)
     return marks

@@ -85,7 +85,8 @@ class FailureScores:
         of_job.nodes.add(node_id)
         for each in (tally, of_job.total):
             each.add(1.0, time_ns, self.half_life_ns)
-        tally.first_ns, tally.last_ns = min(tally.first_ns, time_ns), max(tally.last_ns, time_ns)
+        tally.first_ns = min(tally.first_ns, time_ns)
+        tally.last_ns = max(tally.last_ns, time_ns)
         tally.count += 1
         self._touched.add(node_id)
 
@@ -93,7 +94,8 @@ class FailureScores:
         """Use another half-life from now on."""
         of_nodes = [tally for tallies in self._nodes.values() for tally in tallies.values()]
         for tally in (*of_nodes, *(of_job.total for of_job in self._jobs.values())):
-            tally.score, tally.at_ns = self._faded(tally, now_ns), max(tally.at_ns, now_ns)
+            tally.score = self._faded(tally, now_ns)
+            tally.at_ns = max(tally.at_ns, now_ns)
         self.half_life_ns = half_life_ns
 
     def forget_node(self, node_id: str) -> None:

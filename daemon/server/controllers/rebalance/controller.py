@@ -51,7 +51,8 @@ class RebalanceController(Controller):
 
         if self._planning is not None and not self._planning.done():
             raise Unavailable("the leader is planning another rebalance", busy=True, retry_after_s=2)
-        snapshot, now_ns = self._context.state.snapshot(), self._context.clock.now_ns()
+        snapshot = self._context.state.snapshot()
+        now_ns = self._context.clock.now_ns()
 
         def work() -> RebalancePlan:
             return plan_rebalance(
@@ -75,8 +76,10 @@ class RebalanceController(Controller):
 
     async def reconcile(self) -> float | None:
         """Take the next step, or make the next automatic plan."""
-        state, clock = self._context.state, self._context.clock
-        row, auto = state.table("rebalance").get(""), state.table("auto_rebalance").get("")
+        state = self._context.state
+        clock = self._context.clock
+        row = state.table("rebalance").get("")
+        auto = state.table("auto_rebalance").get("")
         if row is not None and row.moves:
             await self._step(row)
             return STEP_S
@@ -90,7 +93,8 @@ class RebalanceController(Controller):
     async def _start(self) -> None:
         from daemon.server.controllers.rebalance.rules import budget, pause
 
-        state, clock = self._context.state, self._context.clock
+        state = self._context.state
+        clock = self._context.clock
         if pause(state, clock.now_ns()):
             return
         plan = await self.plan((REPAIR, EVEN), budget(state, clock.now_ns()), is_automatic=True)

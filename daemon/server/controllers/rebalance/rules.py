@@ -9,6 +9,7 @@ break the next one, too.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import Enum
 
 from daemon.health.availability import Assessor, Purpose
 from daemon.model.alloc import Allocation
@@ -28,9 +29,19 @@ from daemon.state.state import State
 AT_ONCE, WINDOW = 64, 512
 #: how long a lost node pauses automatic rebalancing.
 LOSS_NS = 10 * MINUTE
-CHANGED = "stopped or replaced meanwhile"
-NODE_DOWN = "the planned node went down"
-NO_ROOM = "the scheduler could not use the planned node"
+#: how long the scheduler may take to place the replacement.
+_PLACEMENT_NS = 5 * MINUTE
+
+
+class MoveOutcome(Enum):
+    """How far a move is. The values of those that end it are stored, and shown as the reason for a skipped move."""
+
+    IN_PROGRESS = "in progress"
+    SUCCEEDED = ""
+    CHANGED = "stopped or replaced meanwhile"
+    NODE_DOWN = "the planned node went down"
+    NO_ROOM = "the scheduler could not use the planned node"
+    FAILED = FAILED
 
 
 @dataclass
@@ -46,54 +57,80 @@ class Step:
 def step(state: State, row: Rebalance, now_ns: int) -> Step:
     """The next step of a rebalance that has moves left."""
     result = Step()
-    for id_, since_ns in row.begun.items():
-        old = state.alloc(id_)
-        outcome = CHANGED if old is None else _outcome(state, old, since_ns, now_ns, result)
-        if outcome is None and old is not None and row.status != RUNNING:
-            outcome = "" if old.next_allocation else row.status
-        if outcome is not None:
-            result.ended[id_] = outcome
-            if old is not None and not old.terminal:
-                # stops a replacement that was started first
-                result.jobs[old.namespace, old.job_id] = None
-    halt = row.status if row.status != RUNNING else unrest(state, now_ns) if row.is_automatic else ""
-    if halt:
-        result.ended |= {each.alloc_id: halt for each in row.moves if each.alloc_id not in row.begun}
+    for alloc_id, since_ns in row.begun.items():
+        old = state.alloc(alloc_id)
+        if old is None:
+            result.ended[alloc_id] = MoveOutcome.CHANGED.value
+            continue
+        outcome = _outcome(state, old, since_ns, now_ns, result)
+        if outcome is not MoveOutcome.IN_PROGRESS:
+            result.ended[alloc_id] = outcome.value
+        elif row.status == RUNNING:
+            continue
+        elif old.next_allocation:
+            # the rebalance has ended, but this move cannot be taken back any more
+            result.ended[alloc_id] = MoveOutcome.SUCCEEDED.value
+        else:
+            result.ended[alloc_id] = row.status
+        if not old.terminal:
+            # stops a replacement that was started first
+            result.jobs[old.namespace, old.job_id] = None
+    if reason := _halt_reason(state, row, now_ns):
+        result.ended |= {move.alloc_id: reason for move in row.moves if move.alloc_id not in row.begun}
     elif not result.ended:
         _begin(state, row, now_ns, result)
     return result
 
 
-def _outcome(state: State, old: Allocation, since_ns: int, now_ns: int, result: Step) -> str | None:
-    """None: the move is in progress; "": it has succeeded; else why it has not."""
+def _halt_reason(state: State, row: Rebalance, now_ns: int) -> str:
+    """Why no further move may begin, or ""."""
+    if row.status != RUNNING:
+        return row.status
+    if row.is_automatic:
+        return unrest(state, now_ns)
+    return ""
+
+
+def _outcome(state: State, old: Allocation, since_ns: int, now_ns: int, result: Step) -> MoveOutcome:
+    """For a move that has failed, it also sets `result.failure`."""
     job = state.job(old.namespace, old.job_id)
     group = job.group(old.task_group) if job is not None else None
     if job is None or group is None or job.stop or old.desired_transition.migrate:
-        return CHANGED
-    if (node := state.node(old.desired_transition.to_node)) is not None and node.status == NodeStatus.DOWN:
-        return NODE_DOWN
+        return MoveOutcome.CHANGED
+    planned_node = state.node(old.desired_transition.to_node)
+    if planned_node is not None and planned_node.status == NodeStatus.DOWN:
+        return MoveOutcome.NODE_DOWN
     age_ns = now_ns - since_ns
-    assessor = Assessor(state, job, group, Purpose.MOVE, now_ns)
     new = _replacement(state, old)
     if new is None:
-        evaluations = state.evals_by_job(*job.key)
-        is_pending = any(each.status == EvalStatus.PENDING and not each.wait_until_ns for each in evaluations)
-        return CHANGED if old.terminal else None if is_pending and age_ns < 5 * MINUTE else NO_ROOM
+        return _outcome_without_replacement(state, old, age_ns)
     if new.is_unhealthy:
-        problem = "is unhealthy"
-    elif new.terminal or new.node_id != old.desired_transition.to_node:
-        return CHANGED
-    elif old.client_terminal and assessor.of(new) is Availability.AVAILABLE:
-        return ""
-    elif (
-        rules := health_rules(job, group, "")
-    ) and age_ns < rules.healthy_deadline_ns + group.stop_limit_ns + MINUTE:
-        return None
-    else:
-        problem = "has not taken over in time"
-    result.failure = f'the replacement of {old.name} on node "{new.node_name}" {problem}; '
-    result.failure += f"see `encamp alloc status {new.id[:8]}`"
-    return FAILED
+        return _fail(result, old, new, "is unhealthy")
+    if new.terminal or new.node_id != old.desired_transition.to_node:
+        return MoveOutcome.CHANGED
+    assessor = Assessor(state, job, group, Purpose.MOVE, now_ns)
+    if old.client_terminal and assessor.of(new) is Availability.AVAILABLE:
+        return MoveOutcome.SUCCEEDED
+    rules = health_rules(job, group, "")
+    if rules and age_ns < rules.healthy_deadline_ns + group.stop_limit_ns + MINUTE:
+        return MoveOutcome.IN_PROGRESS
+    return _fail(result, old, new, "has not taken over in time")
+
+
+def _outcome_without_replacement(state: State, old: Allocation, age_ns: int) -> MoveOutcome:
+    if old.terminal:
+        return MoveOutcome.CHANGED
+    evaluations = state.evals_by_job(old.namespace, old.job_id)
+    is_pending = any(each.status == EvalStatus.PENDING and not each.wait_until_ns for each in evaluations)
+    if is_pending and age_ns < _PLACEMENT_NS:
+        return MoveOutcome.IN_PROGRESS
+    return MoveOutcome.NO_ROOM
+
+
+def _fail(result: Step, old: Allocation, new: Allocation, problem: str) -> MoveOutcome:
+    advice = f"see `encamp alloc status {new.id[:8]}`"
+    result.failure = f'the replacement of {old.name} on node "{new.node_name}" {problem}; {advice}'
+    return MoveOutcome.FAILED
 
 
 def _replacement(state: State, old: Allocation) -> Allocation | None:
@@ -131,7 +168,7 @@ def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
             or alloc.is_leaving
             or alloc.node_id == move.node_id
         ):
-            result.ended[move.alloc_id] = CHANGED
+            result.ended[move.alloc_id] = MoveOutcome.CHANGED.value
             continue
         if (key := (*job.key, alloc.task_group)) not in groups:
             live = live_by_group(state, job)[alloc.task_group]
@@ -176,6 +213,8 @@ def pause(state: State, now_ns: int) -> str:
     last = state.table("rebalance").get("")
     if last is not None and last.status in (FAILED, CANCELED) and now_ns - last.modify_time_ns < HOUR:
         return "a rebalance has failed or was canceled in the last hour"
-    return unrest(state, now_ns) or (
-        "" if budget(state, now_ns) > 0 else "the budget of this hour is used up"
-    )
+    if reason := unrest(state, now_ns):
+        return reason
+    if budget(state, now_ns) <= 0:
+        return "the budget of this hour is used up"
+    return ""

@@ -112,7 +112,8 @@ class VolumeController(Controller):
 
     async def _advance(self, volume: DynamicVolume) -> float | None:
         """Returns when it needs the next pass."""
-        state, wall_ns = self._context.state, self._context.clock.wall_ns()
+        state = self._context.state
+        wall_ns = self._context.clock.wall_ns()
         if volume.step:
             if why := rules.obstacle(state, volume):
                 await self.end_step(volume, None, why)
@@ -133,7 +134,8 @@ class VolumeController(Controller):
         return _IDLE_S
 
     async def _release_room(self) -> float | None:
-        volumes, clock = self._context.state.volumes, self._context.clock
+        volumes = self._context.state.volumes
+        clock = self._context.clock
         for room in volumes.room_of_others():
             if volumes.in_operation(room.operation_id):
                 continue
@@ -161,7 +163,8 @@ class VolumeController(Controller):
 
     async def _identify(self, volume: DynamicVolume) -> bool:
         """Give an older volume the identity of its directory. Returns whether the record has changed."""
-        context, state = self._context, self._context.state
+        context = self._context
+        state = self._context.state
         if volume.status != READY or not lacks_identity(state, volume) or out_of_reach(state, volume):
             return False
         adoption = Adoption.ANY
@@ -284,7 +287,8 @@ class VolumeController(Controller):
 
     async def back_up(self, volumes: Sequence[DynamicVolume], *, is_scheduled: bool = False) -> int:
         """Begin the backup of a `backup_set`. Raises: Conflict."""
-        state, first = self._context.state, volumes[0]
+        state = self._context.state
+        first = volumes[0]
         state.volumes.writer.require_real("takes no backups")
         operation = self._on_own_node(first, BACKUP, rules.backup_steps(state, volumes))
         operation = replace(operation, is_scheduled=is_scheduled and state.feature_level >= BUDGET_SINCE)
@@ -310,7 +314,8 @@ class VolumeController(Controller):
         warning: str = "",
     ) -> int:
         """The record has performed a step, or its operation fails. `is_granted`: its users may stop."""
-        context, operation = self._context, record.operation
+        context = self._context
+        operation = record.operation
         assert operation is not None
         records = context.state.volumes.in_operation(operation.id)
         if records and not error and step in (Step.RESTORE, Step.STOP, Step.SYNC):
@@ -338,7 +343,8 @@ class VolumeController(Controller):
         self, records: Sequence[DynamicVolume], stopped: Sequence[str] = ()
     ) -> tuple[Evaluation, ...]:
         """Not only for today's users: a plan that is on its way may add one before the entry stops them."""
-        state, ids = self._context.state, {each.id for each in records}
+        state = self._context.state
+        ids = {each.id for each in records}
         evaluations = []
         for job in state.jobs():
             if job.namespace != records[0].namespace or job.stop or job.periodic or job.parameterized_job:

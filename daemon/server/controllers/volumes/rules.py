@@ -37,7 +37,8 @@ _RETURNING = (Availability.STARTING, Availability.SETTLING)
 
 def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     """The time of day of the next scheduled backup; 0: there is none."""
-    policy, last = volume.backup, volume.operation
+    policy = volume.backup
+    last = volume.operation
     if policy is None or not policy.cron:
         return 0
     if volume.backup_tried_ns > wall_ns + BACKUP_RETRY_NS:
@@ -69,7 +70,8 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
 
 def obstacle(state: State, record: DynamicVolume) -> str:
     """Why the record's operation must fail; "" while it can continue."""
-    operation, node = record.operation, state.node(record.node_id)
+    operation = record.operation
+    node = state.node(record.node_id)
     assert operation is not None
     if record.copy_of and record.state_description:
         return f"the new directory was not created: {record.state_description}"

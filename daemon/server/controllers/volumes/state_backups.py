@@ -64,7 +64,8 @@ class StateBackups(Controller):
 
     async def reconcile(self) -> float | None:
         """Take the snapshots that are due."""
-        context, state = self._context, self._context.state
+        context = self._context
+        state = self._context.state
         if state.volumes.writer.is_rehearsal:
             return None
         targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
@@ -86,7 +87,8 @@ class StateBackups(Controller):
             )
             index, due_s = self._tried[target.name]
             if needed > index or context.clock.mono_s() >= due_s:
-                index, wait_s = state.index, target.snapshot_interval_ns / NS_PER_S
+                index = state.index
+                wait_s = target.snapshot_interval_ns / NS_PER_S
                 try:
                     update = await self._store(target, row)
                 except (EncampError, OSError) as error:

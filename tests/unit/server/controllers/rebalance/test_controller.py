@@ -15,7 +15,7 @@ from daemon.model.policies import EphemeralDisk, MigrateStrategy
 from daemon.model.rebalance import Move
 from daemon.model.service import Health, Service
 from daemon.scheduler.rebalance.movable import movable
-from daemon.server.controllers.rebalance.rules import NO_ROOM, NODE_DOWN, budget
+from daemon.server.controllers.rebalance.rules import MoveOutcome, budget
 from daemon.state.commands import NodeStatusUpdate
 from tests.support.httpkit import HttpKit
 from tests.support.movekit import START_FIRST, sized
@@ -88,7 +88,11 @@ async def test_moves_are_checked_again_when_their_turn_comes(site):
         site, (*moves, *(Move(alloc_id=id_, node_id=target) for id_ in (site.live("db")[0].id, "gone")))
     )
     assert await site.passes() == {"web": 4, "db": 2}
-    assert (await progress(site)).skipped == {NO_ROOM: 3, "local data": 1, "stopped or replaced meanwhile": 1}
+    assert (await progress(site)).skipped == {
+        MoveOutcome.NO_ROOM.value: 3,
+        "local data": 1,
+        "stopped or replaced meanwhile": 1,
+    }
     assert all(each.terminal for each in site.state.evals())
 
 
@@ -166,5 +170,5 @@ async def test_a_move_to_a_node_that_goes_down_says_so(site):
     down = NodeStatusUpdate(time_ns=site.state.time_ns, node_ids=(move.node_id,), status=NodeStatus.DOWN)
     await site.server.context.propose(down)
     await site.until("the loss of the replacement", lambda: len(site.live("web")) == 2)
-    assert (await progress(site)).skipped == {NODE_DOWN: 1}
+    assert (await progress(site)).skipped == {MoveOutcome.NODE_DOWN.value: 1}
     assert {each.id for each in site.live("web")} == {each.id for each in before}
