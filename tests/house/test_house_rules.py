@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import configparser
 import re
 import subprocess
 import sys
@@ -150,3 +151,11 @@ def test_a_worker_imports_nothing_that_scheduling_does_not_need() -> None:
 def test_property_tests_try_the_same_cases_unless_new_ones_are_asked_for(pytestconfig: pytest.Config) -> None:
     is_new = pytestconfig.getoption("--hypothesis-profile") == "new"
     assert hypothesis.settings(max_examples=3).derandomize is not is_new
+
+
+def test_the_architecture_lists_the_layers_in_the_order_that_is_enforced():
+    settings = configparser.ConfigParser()
+    settings.read(ROOT / "setup.cfg")
+    enforced = re.findall(r"daemon\.(\w+)", settings["importlinter:contract:layers"]["layers"])
+    listed = re.findall(r"(?m)^    daemon/(\w+)", (ROOT / "ARCHITECTURE.md").read_text())
+    assert [name for name in listed if name != "template"] == enforced
