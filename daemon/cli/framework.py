@@ -17,7 +17,7 @@ import click
 
 from daemon.cli import complain, shaping
 from daemon.cli.console import Console, PipeClosed
-from daemon.cli.registry import ALIASES, DEFAULTS, MISSING, Entry, child
+from daemon.cli.registry import ALIASES, DEFAULTS, MISSING, SECTIONS, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError, InvalidInput
 
@@ -252,11 +252,11 @@ class _Common(click.Command):
             if (show_all or param not in self.global_params)
             and (record := param.get_help_record(ctx)) is not None
         ]
+        if isinstance(self, click.Group):
+            self.format_commands(ctx, formatter)
         if rows:
             with formatter.section("Options"):
                 formatter.write_dl(rows)
-        if isinstance(self, click.Group):
-            self.format_commands(ctx, formatter)
         if not show_all:
             formatter.write_paragraph()
             formatter.write_text(GLOBAL_HELP)
@@ -359,12 +359,16 @@ class LazyGroup(_Common, click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands from the registry, without imports."""
-        with formatter.section("Commands"):
-            formatter.write_dl([(entry.name, entry.help) for entry in child(self.path)])
-        if not self.path:
-            names = ", ".join(sorted(ALIASES))
-            formatter.write_paragraph()
-            formatter.write_text(f"Short forms at the top level: {names}.")
+        helps = {entry.name: entry.help for entry in child(self.path)}
+        if self.path:
+            with formatter.section("Commands"):
+                formatter.write_dl(list(helps.items()))
+            return
+        for title, names in SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name, helps[name]) for name in names.split()])
+        formatter.write_paragraph()
+        formatter.write_text(f"Short forms at the top level: {', '.join(sorted(ALIASES))}.")
 
 
 def load(entry: Entry) -> click.Command:

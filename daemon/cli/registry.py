@@ -397,6 +397,17 @@ MISSING = {
 }
 
 
+#: the commands of the top level by task, the everyday ones first.
+SECTIONS = {
+    "Run and watch jobs": "job alloc deployment eval apply var alerts tui ui",
+    "Run a cluster": "cluster node server region agent config operator system monitor agent-info uninstall",
+    "Expose services": "route ingress service intention connect",
+    "Keep data, and be notified": "volume backup-target notifier",
+    "Give access": "context login acl namespace quota vault tls",
+    "Tools and help": "help explain example fmt simulate migrate setup plugin completion version",
+}
+
+
 def child(path: str) -> tuple[Entry, ...]:
     """The direct children of a group ("" is the top level)."""
     return tuple(entry for entry in TABLE if entry.path.rpartition(" ")[0] == path)
