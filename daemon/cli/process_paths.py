@@ -8,7 +8,7 @@ import psutil
 
 
 def paths_of(process: psutil.Process) -> list[str]:
-    """Its program, arguments and search paths. Only root sees all of these for the processes of other users."""
+    """The program, arguments and search paths of a process. Only root sees all of these for other users."""
     try:
         facts = process.as_dict(["exe", "cmdline", "environ"])
     except psutil.NoSuchProcess:

@@ -209,7 +209,7 @@ class JobEndpoints:
         )
 
     async def _purge_collected(self, namespace: str, job_id: str) -> int:
-        """Its logs and failures have outlasted it. Returns the index of the purge; 0: there was no such job."""
+        """Purge the logs and failures of a collected job. Returns the index of the purge; 0: there was no such job."""
         logs = self._context.state.logs_of(namespace, job_id)
         if logs is None or not logs.nodes:
             return 0
