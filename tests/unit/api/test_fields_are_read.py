@@ -25,6 +25,9 @@ def attributes_read():
                 for name, annotation in annotated_names(scope):
                     for kind in ast.unparse(annotation).split(" | "):
                         found[kind.rpartition(".")[2]] |= read_of(scope, name)
+                    # a step of admission gets the request inside its submission
+                    if ast.unparse(annotation) == "Submission":
+                        found["JobRequest"] |= read_of(scope, f"{name}.request") | read_of(scope, "request")
     return found
 
 
