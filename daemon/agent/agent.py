@@ -23,7 +23,7 @@ from daemon.agent.advertise import advertised, check_addresses
 from daemon.agent.diagnosis import NodeDiagnosis, ServerDiagnosis
 from daemon.agent.endpoints import AgentEndpoints, NodeMonitor
 from daemon.agent.http_listener import HttpListener
-from daemon.agent.keys import AgentKeys, enroller, load_keys, wrapping_keys
+from daemon.agent.keys import AgentKeys, enroller, load_keys, removal_error, wrapping_keys
 from daemon.agent.logs import MonitorHandler, set_level
 from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
@@ -189,11 +189,13 @@ class Agent:
         mine = Dispatcher()
         node = node_config(self.config, self.data_dir)
         private_directory(node.state_path)
+        identity = load_identity(node.state_path)
         self._client = Client(
             places.configured,
             mine,
             credentials=self._keys.credentials,
-            greet=enroller(lambda: self._keys, load_identity(node.state_path).node_id, node.name),
+            greet=enroller(lambda: self._keys, identity.node_id, node.name),
+            explain_refusal=lambda server: removal_error(self._keys, identity, server),
             on_connect=self._connected,
             discover=places.discover,
         )

@@ -16,12 +16,16 @@ import msgspec
 
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
+from daemon.model.node import removal_message
+from daemon.rpc.address import Address
+from daemon.rpc.client import Client
 from daemon.rpc.keys import KEY_BYTES, Keys, Kind, join_proof, key_text, read_keys, write_private
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport.curve import Credentials, operator_credentials, public_key
 
 if TYPE_CHECKING:
+    from daemon.node.identity import Identity
     from daemon.rpc.cluster_key import ClusterSecrets
     from daemon.server.variables.sealing import WrappingKeys
 
@@ -131,3 +135,26 @@ def enroller(
         await peer.call(api.KEY_ENROL, request, timeout_s=ENROL_S)
 
     return enrol
+
+
+async def removal_error(keys: AgentKeys, identity: Identity, server: Address) -> PermissionDenied | None:
+    """Ask a server that refuses this node's key whether the node was removed. None: no, or no answer."""
+    if keys.credentials is None:
+        return None
+    # a revoked key cannot connect at all
+    secret = secrets.token_bytes(KEY_BYTES)
+    credentials = Credentials(secret=secret, public=public_key(secret), servers=keys.credentials.servers)
+    request = api.WasRemovedRequest(
+        key=credentials.public, node_id=identity.node_id, node_secret=identity.secret_id
+    )
+    client = Client(server, credentials=credentials)
+    try:
+        await client.start()
+        response = await client.call(api.NODE_WAS_REMOVED, request)
+    except EncampError:
+        return None
+    finally:
+        await client.close()
+    if not response.was_removed:
+        return None
+    return PermissionDenied(removal_message(identity.node_id), is_removed=True)

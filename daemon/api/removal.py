@@ -43,14 +43,15 @@ class RemoveRequest(Write, frozen=True, kw_only=True):
 
 
 class WasRemovedRequest(Query, frozen=True, kw_only=True):
-    """From a node whose own key is refused, with a new `key`."""
+    """From a node whose own key is refused, with a new `key`. `node_secret` proves that it is that node."""
 
     key: str
     node_id: str
+    node_secret: str = ""
 
 
 class WasRemovedResponse(Answer, frozen=True, kw_only=True):
-    """False: only its key was revoked, and the cluster may still need its data."""
+    """False: the cluster may still need its data, because only its key was revoked or its secret is unknown."""
 
     was_removed: bool = False
 

@@ -322,3 +322,12 @@ class RemovedNode(Wire, frozen=True, kw_only=True):
     name: str
     server_id: str = ""
     time_ns: int = 0
+    #: of the node's secret; empty if its record had been garbage collected.
+    secret_hash: bytes = b""
+
+
+def removal_message(node_id: str) -> str:
+    return (
+        f"node {node_id} was removed from the cluster; to use its machine again, run "
+        "`encamp uninstall -purge -keep-program` there, and then `encamp cluster join`"
+    )

@@ -71,10 +71,11 @@ class Client:
         ready_s: float = READY_S,
         link: type[Link] = Link,
         discover: Callable[[], Awaitable[Sequence[Address]]] | None = None,
+        explain_refusal: Callable[[Address], Awaitable[EncampError | None]] | None = None,
     ) -> None:
         """`ready_s`: how long a call waits when there is no connection. `link`: the class that makes one connection;
         the simulation has its own. `discover`: finds the addresses; it is called before the first connection, and again
-        each time that no address has answered."""
+        each time that no address has answered. `explain_refusal`: may find out why a server refuses our key."""
         self._addresses = [addresses] if isinstance(addresses, Address) else list(addresses)
         self._dispatcher = dispatcher or Dispatcher()
         self._credentials = credentials
@@ -83,6 +84,8 @@ class Client:
         self._random = random_ or random.Random()
         self._ready_s = ready_s
         self._discover = discover
+        self._explain_refusal = explain_refusal
+        self._refusal: EncampError | None = None
         self._must_discover = discover is not None
         self._context: zmq.Context[zmq.Socket[bytes]] | None = None
         self._link_type = link
@@ -188,6 +191,8 @@ class Client:
         while self._link is None or not self.connected:
             seen = self._changed.value
             if self._context is None or not await self._changed.wait_past(seen, until - loop.time()):
+                if self._refusal is not None:
+                    raise PermissionDenied(self._refusal.message, **self._refusal.details)
                 raise Unavailable(f"no server can be reached: {self._why}", retry_after_s=1, unsent=True)
         return self._link.peer
 
@@ -217,6 +222,8 @@ class Client:
                 link.close()
                 # a slow handler must not delay the connection to the next server
                 self._closing.spawn(link.peer.close(), "close peer")
+            if error.details.get("key_refused") and self._explain_refusal is not None:
+                self._refusal = self._refusal or await self._explain_refusal(last)
             self._note(error, tries)
             place, tries = place + 1, tries + 1
             if place >= len(self._addresses):
@@ -245,6 +252,7 @@ class Client:
 
     def _use(self, link: Link) -> None:
         self._link = link
+        self._refusal = None
         self.connections += 1
         self._changed.notify()
         if self._on_connect is not None:

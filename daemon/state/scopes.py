@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.model.budget import QuotaView
 from daemon.model.job import Job
 from daemon.model.key import EnrolledKey
-from daemon.model.node import Node
+from daemon.model.node import Node, removal_message
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool
 from daemon.state.quotas import quota_view
@@ -71,10 +71,7 @@ class Scopes:
         """What to tell a node that `cluster remove` has locked out; "" for any other."""
         if self._tables.removed_nodes.get(node_id) is None:
             return ""
-        return (
-            f"node {node_id} was removed from the cluster; to use its machine again, run "
-            "`encamp uninstall -purge -keep-program` there, and then `encamp cluster join`"
-        )
+        return removal_message(node_id)
 
     def key_refusal(self, key: EnrolledKey, pool: str) -> str:
         """Like `node_refusal`, for the node with this key."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import sys
 import time
@@ -192,16 +191,20 @@ def _has_others(session: Session, config: AgentConfig) -> bool:
 
 
 def _was_node_removed(config: AgentConfig, refusal: EncampError) -> bool:
-    """Asks with a new key. The servers refuse the node's own also if an operator has only revoked it."""
+    """Unless the agent knows it, ask with a new key. The servers also refuse a key that was only revoked."""
+    if refusal.details.get("is_removed"):
+        return True
     state = node_config(config, Path(config.data_dir)).state_path
     if not state.exists():
         return False
-    # the agent may have learned of servers that its configuration lacks
-    servers = (*re.findall(r"(tcp://\S+) refuses our key", refusal.message), *config.client.servers)
     with suppress(EncampError, OSError):
-        joiner = Joiner(JoinTicket("node", servers, tuple(read_keys(Path(config.key_file)).server), b""))
-        node_id = load_identity(state).node_id
-        return joiner.call(api.NODE_WAS_REMOVED, key=joiner.public, node_id=node_id).was_removed
+        server_keys = tuple(read_keys(Path(config.key_file)).server)
+        joiner = Joiner(JoinTicket("node", config.client.servers, server_keys, b""))
+        identity = load_identity(state)
+        response = joiner.call(
+            api.NODE_WAS_REMOVED, key=joiner.public, node_id=identity.node_id, node_secret=identity.secret_id
+        )
+        return response.was_removed
     return False
 
 

@@ -42,7 +42,8 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
     if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
         return PermissionDenied(
             f"{address} refuses our key: it was revoked, or was derived from a cluster key that is no longer "
-            "accepted; `encamp operator keys list` on a server shows the keys"
+            "accepted; `encamp operator keys list` on a server shows the keys",
+            key_refused=True,
         )
     if event in (zmq.EVENT_CLOSED, zmq.EVENT_CONNECT_RETRIED):
         return Unavailable(f"nothing responds at {address}", **_soon())

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import hmac
 import logging
 from collections.abc import Callable
 
 from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict
+from daemon.model.join_token import hash_secret
 from daemon.model.node import RemovedNode
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster import removal
@@ -54,10 +57,13 @@ class RemovalEndpoints:
 
     @handles(api.NODE_WAS_REMOVED)
     async def was_removed(self, request: api.WasRemovedRequest, call: Call) -> api.WasRemovedResponse:
-        """It tells a stranger nothing about the nodes that the cluster has."""
-        return api.WasRemovedResponse(
-            was_removed=bool(self._context.state.scopes.removal_refusal(request.node_id))
-        )
+        """Without the node's secret, only root on a server learns anything."""
+        removed: RemovedNode | None = self._context.state.table("removed_nodes").get(request.node_id)
+        if removed is None:
+            return api.WasRemovedResponse(was_removed=False)
+        is_trusted = call.caller.role in (Role.LOCAL, Role.SERVER)
+        has_secret = hmac.compare_digest(removed.secret_hash, hash_secret(request.node_secret.encode()))
+        return api.WasRemovedResponse(was_removed=is_trusted or has_secret)
 
     @handles(api.MACHINE_REMOVE)
     async def remove(self, request: api.RemoveRequest, call: Call) -> api.Empty:
@@ -87,10 +93,13 @@ class RemovalEndpoints:
             await context.propose(VolumesForget(time_ns=context.clock.now_ns(), volume_ids=volume_ids))
         node = context.state.node(id_)
         now_ns = context.clock.now_ns()
+        secret_hash = hash_secret(node.secret_id.encode()) if node is not None else b""
         command = NodePurge(
             time_ns=now_ns,
             node_id=id_,
             evaluations=evals.for_node(context, node) if node is not None else (),
-            removed=RemovedNode(id=id_, name=plan.name, server_id=plan.server_id, time_ns=now_ns),
+            removed=RemovedNode(
+                id=id_, name=plan.name, server_id=plan.server_id, time_ns=now_ns, secret_hash=secret_hash
+            ),
         )
         await context.propose(command)

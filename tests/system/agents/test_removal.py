@@ -136,10 +136,12 @@ def test_a_dead_node_is_removed_once_its_volume_is_given_up_and_can_join_as_a_ne
     assert nodes(server)["m2"]["Status"] == "ready"
 
 
-def test_the_removal_of_a_dead_server_ends_its_alert_and_at_its_return_its_tasks(machines):
+@pytest.mark.parametrize("role", ["server", "node"])
+def test_the_removal_of_a_dead_machine_ends_its_alert_and_at_its_return_its_tasks(machines, role):
     first, second, dead, *_ = machines
-    form(first, second, dead, role="server")
-    wait_for("three voters", lambda: voters(first) == 3, 90)
+    form(first, second, dead, role=role)
+    if role == "server":
+        wait_for("three voters", lambda: voters(first) == 3, 90)
 
     def alerts():
         return first.as_root("alerts", code=None)
@@ -152,7 +154,7 @@ def test_the_removal_of_a_dead_server_ends_its_alert_and_at_its_return_its_tasks
 
     agent = dead.agent()
     agent.suspend()
-    wait_for("its alert", lambda: "server m3 is down" in alerts(), 120)
+    wait_for("its alert", lambda: f"{role} m3" in alerts(), 120)
     wait_for("its node's absence", lambda: nodes(first)["m3"]["Status"] == "down", 200)
     first.as_root("cluster", "remove", "-yes", "m3")
     wait_for("the end of its alerts", lambda: "m3" not in alerts(), 30)
@@ -233,6 +235,22 @@ def test_a_job_of_another_kind_that_only_this_node_can_run_keeps_it(machines, ki
     server.as_root("job", "run", "-detach", "-", stdin=f'job "tied" {{\n{kind}\n{pinned}\n{task}\n}}')
     assert "no place for all of default/tied" in server.as_root("cluster", "remove", "-yes", "m2", code=1)
     server.as_root("cluster", "remove", "-yes", "-allow-outage", "m2")
+
+
+def test_only_the_node_itself_learns_of_its_removal(machines):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    server.as_root("cluster", "remove", "-yes", "m2")
+    agent = node.agent()
+    agent.terminate()
+    agent.wait(60)
+    file = next(node.dir.rglob("identity.json"))
+    identity = json.loads(file.read_text())
+    for secret in ("", "a guess"):
+        file.write_text(json.dumps(identity | {"secret_id": secret}))
+        assert "cannot tell" in uninstall(node, code=1)
+    file.write_text(json.dumps(identity))
+    uninstall(node)
 
 
 def test_a_revoked_key_is_no_removal(machines):
