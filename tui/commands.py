@@ -11,9 +11,9 @@ import inspect
 import os
 import signal
 import threading
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from copy import copy
 from typing import Any, TypeVar
 
@@ -38,6 +38,8 @@ LINE_BYTES_MAX = 1 << 20
 #: commands that run at the same time.
 THREADS = 3
 _CLOSE_S = 0.5
+#: passes output on, and discards it once the UI is gone. Without a reader, the command's next write would end it.
+_RELAY = "cat; exec cat >/dev/null"
 _CONNECTION_VARIABLES = {
     f"{prefix}_{name}"
     for prefix in ("ENCAMP", "NOMAD")
@@ -210,20 +212,14 @@ class Runner:
     ) -> AsyncGenerator[list[str], None]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration.
 
+        `check`: the result matters, so the process goes on when the terminal is closed or the UI is killed.
+
         Raises: Failed with the last line, if `check` is set and the exit code is not 0.
         """
-        process = await asyncio.create_subprocess_exec(
-            *self.command(argv, namespace),
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            env={**self.environment(), "ENCAMP_CLI_FORCE_COLOR": "1"},
-            limit=LINE_BYTES_MAX,
-        )
-        assert process.stdout is not None
-        try:
+        env = {**self.environment(), "ENCAMP_CLI_FORCE_COLOR": "1"}
+        async with _running(self.command(argv, namespace), env, detached=check) as (process, output):
             rest, last = b"", b""
-            while data := await process.stdout.read(1 << 16):
+            while data := await output.read(1 << 16):
                 *lines, rest = (rest + data).split(b"\n")
                 rest = rest[-LINE_BYTES_MAX:]
                 if lines:
@@ -233,12 +229,54 @@ class Runner:
                 yield [rest.decode(errors="replace")]
             if check and (code := await process.wait()):
                 raise Failed(click.unstyle(last.decode(errors="replace")), exit_code=code)
-        finally:
-            if process.returncode is None:
-                # `terminate` would reap a process that has just ended, and asyncio would log that it is missing
-                with suppress(ProcessLookupError):
-                    os.kill(process.pid, signal.SIGTERM)
-            await process.wait()
+
+
+@asynccontextmanager
+async def _running(
+    command: Sequence[str], env: dict[str, str], *, detached: bool
+) -> AsyncIterator[tuple[asyncio.subprocess.Process, asyncio.StreamReader]]:
+    """A process and its output. The process ends with the block."""
+    relay, process, stdout = None, None, asyncio.subprocess.PIPE
+    try:
+        with ExitStack() as pipe:
+            if detached:
+                stdin, stdout = os.pipe()
+                pipe.callback(os.close, stdin)
+                pipe.callback(os.close, stdout)
+                relay = await asyncio.create_subprocess_shell(
+                    _RELAY,
+                    stdin=stdin,
+                    stdout=asyncio.subprocess.PIPE,
+                    stderr=asyncio.subprocess.STDOUT,
+                    limit=LINE_BYTES_MAX,
+                    start_new_session=True,
+                )
+            process = await asyncio.create_subprocess_exec(
+                *command,
+                stdin=asyncio.subprocess.DEVNULL,
+                stdout=stdout,
+                stderr=asyncio.subprocess.STDOUT,
+                env=env,
+                limit=LINE_BYTES_MAX,
+                # a terminal sends SIGHUP only within its own session
+                start_new_session=detached,
+            )
+        output = (relay or process).stdout
+        assert output is not None
+        yield process, output
+    finally:
+        if process is not None:
+            await _terminate(process, os.kill)
+        if relay is not None:
+            await _terminate(relay, os.killpg)
+
+
+async def _terminate(process: asyncio.subprocess.Process, kill: Callable[[int, int], None]) -> None:
+    if process.returncode is None:
+        # `terminate` would reap a process that has just ended, and asyncio would log that it is missing
+        with suppress(ProcessLookupError):
+            kill(process.pid, signal.SIGTERM)
+    await process.wait()
 
 
 def _split(argv: Sequence[str]) -> tuple[Entry, Sequence[str]]:

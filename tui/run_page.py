@@ -21,7 +21,7 @@ from tui.page_view import PageView
 from tui.runs import Run
 
 #: they change nothing, and may never end, so they end with their page.
-_FOLLOWERS = ("job logs ", "alloc logs ", "alloc fs ", "monitor ")
+_FOLLOWERS = ("job logs ", "alloc logs ", "alloc fs ", "monitor ", "operator audit ")
 _TITLE_MAX = 40
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.support.harness import wait_for
+from tests.support.harness import Agent, wait_for
 from tests.support.loopback import logs
 from tests.support.tmux import Terminal
 
@@ -97,3 +97,29 @@ def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp
         wait_for("its end", lambda: not terminal.screen.strip())
     finally:
         terminal.end()
+
+
+@pytest.mark.skipif(shutil.which("tmux") is None, reason="needs tmux")
+def test_a_typed_command_runs_to_its_end_when_the_terminal_closes(
+    make_agent: Callable[[], Agent], tmp_path: Path
+) -> None:
+    agent = make_agent()
+    agent.start()
+    job = SHOP.replace("count = 2", "count = 3").replace("config {", 'env { DATABASE = "db" }\nconfig {')
+    agent.run("job", "run", "-detach", agent.job(job))
+    wait_for("its tasks", lambda: [each["ClientStatus"] for each in agent.allocs("shop")] == ["running"] * 3)
+
+    def restarts() -> list[int]:
+        return [each["TaskStates"]["server"]["Restarts"] for each in agent.allocs("shop")]
+
+    encamp = str(Path(sys.executable).with_name("encamp"))
+    terminal = Terminal(
+        tmp_path, [encamp, "tui"], {"ENCAMP_ADDR": f"ipc://{agent.socket}", "LANG": "C.UTF-8"}
+    )
+    try:
+        terminal.shows("Recent events", "shop")
+        terminal.press(":", "job restart -batch-wait 3s shop", "Enter")
+        wait_for("the first restart", lambda: any(restarts()))
+    finally:
+        terminal.end()
+    wait_for("one restart of each", lambda: restarts() == [1, 1, 1], 25, lambda: str(restarts()))
