@@ -66,7 +66,7 @@ class Installer:
         if self.force:
             return
         unchanged = f"encamp {old.release.version} stays in use"
-        if (wanted := packages.plugins(old.home)) and (broken := wanted - _usable_plugins(new)):
+        if broken := _lost_plugins(old, new):
             raise Conflict(
                 f"the new version cannot load these plugins: {', '.join(sorted(broken))}; {unchanged}. Install them "
                 f"with `{new.command} plugin install PACKAGE`, check them with `{new.command} plugin "
@@ -145,9 +145,29 @@ class Installer:
         return f"Rolled back to {version}, which {'runs again' if is_up else 'has not come up either'}"
 
 
-def _usable_plugins(version: Installed) -> set[str]:
+def _lost_plugins(old: Installed, new: Installed) -> set[str]:
+    """The plugins that provide nothing in the new version, unless the old version reports the same."""
+    wanted = packages.plugins(old.home)
+    after = _usability(new) if wanted else {}
+    unusable = {name for name in wanted if not after.get(name)}
+    try:
+        before = _usability(old) if unusable else {}
+    except (Unavailable, ValueError) as error:
+        echo(f"Warning: encamp {old.release.version} cannot list its plugins: {error}", err=True)
+        return unusable
+    empty = {name for name in unusable if before.get(name) is False}
+    for name in sorted(empty):
+        echo(
+            f"Warning: plugin {name} provides nothing in either version; see `encamp plugin doctor {name}`",
+            err=True,
+        )
+    return unusable - empty
+
+
+def _usability(version: Installed) -> dict[str, bool]:
+    """Whether each plugin provides something."""
     listed = json.loads(run(version.command, "plugin", "list", "-json").stdout)
-    return {each["Name"] for each in listed if each["Drivers"] or each["Fingerprinters"] or each["Devices"]}
+    return {each["Name"]: any(map(each.get, ("Drivers", "Fingerprinters", "Devices"))) for each in listed}
 
 
 def _configuration_errors(version: Installed) -> str:

@@ -14,7 +14,8 @@ from daemon.model.errors import EncampError
 SITE = "lib/python3.13/site-packages"
 PYTHON = """#!/bin/sh
 case "$*" in
-  *" plugin list "*) echo '[{"Name": "good", "Drivers": ["good"]}]' ;;
+  *" plugin list "*) echo '[{"Name": "good", "Drivers": ["good"]},
+    {"Name": "empty", "Drivers": [], "Fingerprinters": [], "Devices": []}]' ;;
   *" config validate "* | *conda-unpack) case "$*" in *"FAILS"*) echo wrong; exit 1 ;; esac ;;
 esac
 """
@@ -193,6 +194,22 @@ def test_a_plugin_that_does_not_load_stops_the_upgrade(machine):
     add_package(machine.prefix / "versions/1", "bad", is_plugin=True)
     machine.fails("cannot load these plugins: bad", "2")
     assert (machine.current, machine.calls) == ("1", [])
+
+
+def test_a_plugin_that_provided_nothing_before_does_not_stop_the_upgrade(machine, capsys):
+    add_package(machine.prefix / "versions/1", "empty", is_plugin=True)
+    machine.install("2")
+    assert machine.current == "2"
+    assert "plugin empty provides nothing in either version" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "script", [PYTHON.replace("[]", '["one"]'), "#!/bin/sh\nexit 1"], ids=["worked", "unknown"]
+)
+def test_a_plugin_that_may_have_provided_something_stops_the_upgrade(machine, script):
+    add_package(machine.prefix / "versions/1", "empty", is_plugin=True)
+    (machine.prefix / "versions/1/bin/python").write_text(script)
+    machine.fails("cannot load these plugins: empty", "2")
 
 
 def test_there_is_no_rollback_to_a_virtual_environment(tmp_path):
