@@ -1,28 +1,20 @@
-"""Runs a driver's `prepare` in a thread, and ends what it has started when its task is stopped.
-
-Theory: a daemon leaves the process tree and the session, so only a marker in its environment tells its task. The
-preparations of all tasks share `os.environ`, so a wrapper of `subprocess.Popen` adds the marker for each program.
-"""
+"""Runs a driver's `prepare` in a thread, and ends what it has started when its task is stopped."""
 
 from __future__ import annotations
 
 import asyncio
-import inspect
-import os
-import subprocess
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
-from functools import cache, wraps
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 from urllib.error import URLError
 
 from plugins.common import DriverError
 from plugins.supervisor.kernel import read_stat
-from plugins.supervisor.kill import MARKER, kill_members
+from plugins.supervisor.kill import kill_members
 
 T = TypeVar("T")
 #: the preparation that this thread works for.
@@ -32,10 +24,7 @@ current: ContextVar[Preparation | None] = ContextVar("preparation", default=None
 class Preparation:
     """For one start of one task."""
 
-    def __init__(self, show: Callable[[str], None], marker: str = "") -> None:
-        self.marker = marker
-        if marker:
-            _wrap_popen()
+    def __init__(self, show: Callable[[str], None]) -> None:
         self._show = show
         self._is_over = False
         self._lock = threading.Lock()
@@ -60,14 +49,6 @@ class Preparation:
         thread.shutdown(wait=False)
         await asyncio.wrap_future(result)
 
-    async def run_on_loop(self, work: Awaitable[object]) -> None:
-        """For a `prepare` that is a coroutine."""
-        token = current.set(self)
-        try:
-            await work
-        finally:
-            current.reset(token)
-
     def close(self) -> None:
         """A thread cannot be killed, but the programs that it waits for can."""
         with self._lock:
@@ -89,31 +70,6 @@ class Preparation:
         finally:
             with self._lock:
                 self._thread_id = 0
-            if self._is_over:
-                # the thread may have started more programs since its task was stopped
-                kill_marked(self.marker)
-
-
-def kill_marked(marker: str) -> None:
-    """Kill what a preparation has left running. Cost: reads all of /proc."""
-    kill_members(0, 0, marker=marker)
-
-
-@cache
-def _wrap_popen() -> None:
-    original = subprocess.Popen.__init__
-    signature = inspect.signature(original)
-
-    @wraps(original)
-    def marking(*args: Any, **kwargs: Any) -> None:
-        if (preparation := current.get()) is not None and preparation.marker:
-            call = signature.bind(*args, **kwargs)
-            env = call.arguments.get("env")
-            call.arguments["env"] = {**(os.environ if env is None else env), MARKER: preparation.marker}
-            args, kwargs = call.args, call.kwargs
-        original(*args, **kwargs)
-
-    subprocess.Popen.__init__ = marking  # type: ignore[method-assign]
 
 
 def contained(work: Callable[[], T]) -> T:

@@ -36,7 +36,7 @@ from plugins.driver import (
     TaskConfig,
     TaskHandle,
 )
-from plugins.preparation import Preparation, contained, kill_marked
+from plugins.preparation import Preparation, contained
 from plugins.supervisor.commands import DEFAULT_PATH, find_program
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
@@ -105,52 +105,20 @@ class ProcessDriver(SupervisedDriver):
         except ConfigError as error:
             raise DriverError(f"task config: {error}") from error
         account = find_account(task.user or str(os.geteuid()))
-        try:
-            await self.__prepare(task, config)
-            return await self.launch(task, await self.__command(task, config), account)
-        except BaseException:
-            await self.__kill_prepared(task.id)
-            raise
-
-    async def wait(self, task_id: str) -> ExitResult:
-        """Wait for the end of the task, and kill what `prepare` has left running."""
-        result = await super().wait(task_id)
-        await self.__kill_prepared(task_id)
-        return result
-
-    async def destroy(self, task_id: str) -> None:
-        """Kill the task and what `prepare` has left running, and delete the task."""
-        try:
-            await super().destroy(task_id)
-        finally:
-            await self.__kill_prepared(task_id)
-
-    def __prepares(self) -> bool:
-        return (
-            inspect.ismethod(self.prepare)
-            and self.prepare.__func__ is not ProcessDriver.prepare
-            # a driver for encamp 0.4 may have a helper of this name
-            and "progress" in inspect.signature(self.prepare).parameters
-        )
-
-    def __marker(self, task_id: str) -> str:
-        """Derived from the id, so that it is known after a restart of the plugin."""
-        return f"{self.supervisor.marker_of(task_id)}/prepare"
-
-    async def __kill_prepared(self, task_id: str) -> None:
-        if self.__prepares():
-            await asyncio.to_thread(kill_marked, self.__marker(task_id))
+        await self.__prepare(task, config)
+        return await self.launch(task, await self.__command(task, config), account)
 
     async def __prepare(self, task: TaskConfig, config: Any) -> None:
-        if not self.__prepares():
+        # a driver for encamp 0.4 may have a helper of this name
+        if not inspect.ismethod(self.prepare) or "progress" not in inspect.signature(self.prepare).parameters:
             return
 
         def show(message: str) -> None:
             self.context.emit(DriverEvent(task_id=task.id, message=message, details={PROGRESS: "true"}))
 
-        with closing(Preparation(show, self.__marker(task.id))) as preparation:
+        with closing(Preparation(show)) as preparation:
             if inspect.iscoroutinefunction(self.prepare):
-                await preparation.run_on_loop(self.prepare(task, config, preparation.progress))
+                await self.prepare(task, config, preparation.progress)
             else:
                 await preparation.run(partial(self.prepare, task, config, preparation.progress))
 

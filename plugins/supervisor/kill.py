@@ -64,18 +64,16 @@ def find_members(main_pid: int, marker: str, start: int) -> list[Stat]:
     return [stat for stat in stats if stat.pid in members and stat.state not in "ZX"]
 
 
-def kill_members(
-    pid: int, start: int, is_ours: Callable[[int], bool] = lambda pid: True, *, marker: str = ""
-) -> None:
+def kill_members(pid: int, start: int, is_ours: Callable[[int], bool] = lambda pid: True) -> None:
     """Kill a command and the processes that it has started, but only those for whose pid `is_ours` returns True.
 
     All are stopped first, until a pass finds no new one: a child that is forked during a pass would be missed, and
-    could not be traced any more once its parent is dead. `pid` and `marker` are as for `find_members`.
+    could not be traced any more once its parent is dead.
     """
     seen: set[tuple[int, int]] = set()
     stopped: list[Stat] = []
     for _ in range(_PASSES_MAX):
-        fresh = [stat for stat in find_members(pid, marker, start) if (stat.pid, stat.start) not in seen]
+        fresh = [stat for stat in find_members(pid, "", start) if (stat.pid, stat.start) not in seen]
         if not fresh:
             break
         seen.update((stat.pid, stat.start) for stat in fresh)

@@ -10,7 +10,6 @@ import pytest
 
 from daemon.cli.installer import packages
 from plugins.damage import damage
-from plugins.supervisor.kernel import read_stat
 from tests.support.harness import wait_for
 from tests.support.small_wheels import environment, wheel
 
@@ -70,18 +69,6 @@ MISBEHAVES = """
 
     def command(self, task, config):
         return Command(argv=["cat", f"{self.context.cache.path('key')}/data"])
-"""
-STARTS_DAEMON = """
-    def prepare(self, task, config, progress):
-        import subprocess
-        subprocess.run(["sh", "-c", f"setsid sh -c 'echo $$ >$0; exec sleep 120' {config.script} &"])
-        while not (os.path.exists(config.script) and os.path.getsize(config.script)) or config.script.endswith("hangs"):
-            progress("waiting")
-            time.sleep(0.05)
-        assert not config.script.endswith("fails")
-
-    def command(self, task, config):
-        return Command(argv=["sleep", "0" if config.script.endswith("ends") else "120"])
 """
 #: like setuptools, it prefers the result of an earlier build, and leaves files in the source.
 BACKEND = """
@@ -209,24 +196,6 @@ def test_a_failed_or_stopped_preparation_harms_neither_other_tasks_nor_the_cache
     agent.run("job", "stop", "hung")
     submit(agent, "good", "odd", "echo whole >>$0/data")
     assert result(agent, "good")[0] == "whole"
-
-
-def test_a_daemon_of_a_preparation_ends_with_its_task(agent, tmp_path):
-    def daemon_runs(job):
-        stat = read_stat(int((tmp_path / job).read_text()))
-        return stat is not None and stat.state != "Z"
-
-    install(agent, "forks", STARTS_DAEMON)
-    agent.start()
-    for job in ("runs", "hangs", "ends", "fails"):
-        file = tmp_path / job
-        submit(agent, job, "forks", file)
-        wait_for("its daemon", lambda file=file: file.exists() and file.read_text())
-    wait_for("the end of two daemons", lambda: not daemon_runs("ends") and not daemon_runs("fails"), 10)
-    for job in ("hangs", "runs"):
-        assert daemon_runs(job)
-        agent.run("job", "stop", job)
-        wait_for("the end of its daemon", lambda job=job: not daemon_runs(job), 10)
 
 
 def test_a_folder_is_built_from_a_clean_copy(agent, tmp_path):
