@@ -102,6 +102,14 @@ class _Volume:
     work: Scope | None = None
     steps: Steps | None = None
 
+    @property
+    def should_be_writable(self) -> bool:
+        if self.made is None:
+            return False
+        if self.made.error and not self.record.identity:
+            return False  # it has never existed, which its outcome reports
+        return any("writer" in mode for mode, _ in self.record.capabilities)
+
     def usable_path(self) -> str:
         """Raises: Conflict."""
         if self.outcome is None or not self.outcome.host_path or self.record.state == DELETING:
@@ -148,11 +156,7 @@ class VolumeManager:
             for each in self._volumes.values()
             if each.record.state != DELETING and not each.record.copy_of
         )
-        return {
-            each.path: each.tried.is_set() and any("writer" in mode for mode, _ in each.record.capabilities)
-            for each in kept
-            if each.path
-        }
+        return {each.path: each.should_be_writable for each in kept if each.path}
 
     def heard(self, records: Collection[DynamicVolume], state_index: int) -> None:
         """Receive the complete list of the volumes of the node."""

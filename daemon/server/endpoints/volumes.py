@@ -313,9 +313,10 @@ class VolumeEndpoints:
 
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
         node = self._context.state.node(volume.node_id)
-        if node is not None and (problem := node.attributes.get(VOLUME_PROBLEM + volume.host_path)):
-            state = UNAVAILABLE if volume.state == READY else volume.state
-            volume = replace(volume, state=state, state_description=volume.state_description or problem)
+        problem = node.attributes.get(VOLUME_PROBLEM + volume.host_path) if node is not None else None
+        # in the other states, a description means that the node has failed to carry out a change
+        if problem and volume.state == READY:
+            volume = replace(volume, state=UNAVAILABLE, state_description=problem)
         why = out_of_reach(self._context.state, volume)
         state = volume.status if volume.state == DELETING or volume.copy_of else UNAVAILABLE
         return (

@@ -19,6 +19,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDeni
 from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.volume import SINGLE_WRITER, VolumeOutcome
 from daemon.node.agent import NodeAgent
+from daemon.node.disk import volume_disks
 from daemon.node.volumes import manager, plugins
 from daemon.state.commands import NodeStatusUpdate, VolumesPut
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
@@ -405,3 +406,46 @@ async def test_over_http_a_deleted_claim_frees_its_group_and_the_node_answers_ab
     await until(lambda: second._collector._ended())
     await http.get(f"/v1/client/gc?node_id={second.node_id}")
     assert not second.runners
+
+
+@pytest.fixture
+def frequent_disk_checks(monkeypatch):
+    monkeypatch.setattr(volume_disks, "_FIRST_S", 0)
+    monkeypatch.setattr(volume_disks, "_CHECK_S", 0.2)
+
+
+async def register_and_lose(site):
+    """A volume whose directory has vanished, once its node has noticed that."""
+    path = site.directory / "srv/lost"
+    path.mkdir(parents=True)
+    volume = await site.register(path, name="lost")
+    path.rmdir()
+    await until(lambda: any(str(path) in name for name in site.state.node(volume.node_id).attributes))
+    return volume
+
+
+async def shown(site, volume):
+    answer = await site.kit.call(api.VOLUME_GET, api.VOLUME_GET.request(id=volume.id))
+    return answer.volume.state, answer.volume.state_description
+
+
+@pytest.mark.parametrize("state", ["deleting", "pending"])
+async def test_a_disk_problem_is_not_shown_as_the_result_of_a_change(frequent_disk_checks, site, state):
+    volume = await register_and_lose(site)
+    assert (await shown(site, volume))[0] == "unavailable"
+    await site.agents.pop().stop(kill_tasks=True)
+    if state == "deleting":
+        await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id=volume.id))
+    else:
+        await site.kit.call(api.VOLUME_PUT, api.VolumePutRequest(volume=replace(volume, capacity_bytes=1024)))
+    assert await shown(site, volume) == (state, "")
+
+
+async def test_a_registration_succeeds_as_soon_as_its_directory_exists(frequent_disk_checks, site):
+    path = site.directory / "srv/late"
+    refused = await site.register(path)
+    # by then, the node has also looked for the other directory
+    await register_and_lose(site)
+    path.mkdir()
+    text = f'node_id = "{refused.node_id}"\nhost_path = "{path}"'
+    assert await shown(site, await site.put(text, of=refused, register=True)) == ("ready", "")
