@@ -11,7 +11,8 @@ CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
 SOURCES := encamp daemon plugins gossip tui
 # most modules of the dependencies are never imported, and Python compiles the others at their first import
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-# with autoload, pytest rewrites the assertions of every package that has a plugin: all of encamp and of hypothesis
+# With autoload, pytest rewrites the assertions of every package that has a plugin: all of encamp and of hypothesis.
+# That is slow, and before Python 3.11.8 it can break an import in a thread (CPython issue 106905).
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
@@ -79,7 +80,7 @@ interop-tools: browser
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
 
 test-interop: interop-tools  ## against other people's programs, which it installs; SHORT=1: the selection for CI
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest $(PLUGINS) -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 
 test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed version of every dependency
 	@$(PYTHON) -m venv --clear build/lowest
@@ -123,7 +124,7 @@ check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the hou
 	@contrib/dev/lint-scripts
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports setup.cfg
-	@$(BIN)/python -m pytest -q tests/house
+	@$(BIN)/python -m pytest $(PLUGINS) -q tests/house
 
 sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=name, BUG="name"
 	@$(BIN)/python -m tests.sim --seed $(or $(SEED),0) $(if $(PLAN),--plan $(PLAN)) $(if $(BUG),--bug "$(BUG)")
