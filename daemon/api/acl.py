@@ -176,6 +176,7 @@ TOKEN_PUT = Operation(
     "ACL.UpsertToken", TokenPutRequest, TokenResponse, Kind.AT_MOST_ONCE, needs=_MANAGE, http="PUT /v1/acl/token")
 TOKEN_DELETE = Operation(
     "ACL.DeleteToken", IdWrite, Empty, Kind.WRITE, needs=_MANAGE, http="DELETE /v1/acl/token/{id}")
+DESCENDANTS_BLOCK = Operation("ACL.BlockDescendants", IdWrite, Empty, Kind.IDEMPOTENT, needs=_MANAGE, http=None)
 TOKEN_LIST = Operation(
     "ACL.ListTokens", TokenListRequest, TokenListResponse, Kind.READ, needs=_MANAGE, http="GET /v1/acl/tokens")
 TOKEN_GET = Operation("ACL.GetToken", IdQuery, TokenResponse, Kind.READ, needs=_OWN, http="GET /v1/acl/token/{id}")

@@ -7,16 +7,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from daemon.api.acl import TOKEN_DELETE, TOKEN_LIST
+from daemon.api.acl import DESCENDANTS_BLOCK, TOKEN_DELETE, TOKEN_LIST
 from daemon.api.joining import JOIN_TOKEN_LIST, JOIN_TOKEN_REVOKE
 from daemon.api.keys import KEY_LIST, KEY_REVOKE
 from daemon.api.login import AUTH_METHOD_GET, AUTH_METHOD_LIST, BINDING_RULE_LIST
 from daemon.api.operation import Operation
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.model.errors import Conflict, NotFound
+from daemon.model.errors import Conflict, NotFound, Unavailable
 
-_CASCADE_S = 60.0
+_PASSES_MAX = 10
 
 
 class Descendant(NamedTuple):
@@ -30,8 +30,9 @@ class Descendant(NamedTuple):
 def revoke_all(session: Session, accessor: str, *, spared: str) -> list[Descendant]:
     """Returns those that stay. It repeats, because they may create more meanwhile. Raises: Conflict."""
     revoked = {accessor}
-    deadline_s = time.monotonic() + _CASCADE_S
-    while time.monotonic() < deadline_s:
+    for _ in range(_PASSES_MAX):
+        # in each pass, because a new leader does not know of the block
+        _block_descendants(session, accessor)
         found = list(descendants(session, revoked))
         revocable = [each for each in found if each.revoke is not None and each.id != spared]
         if not revocable:
@@ -43,6 +44,14 @@ def revoke_all(session: Session, accessor: str, *, spared: str) -> list[Descenda
             revoked.add(descendant.id)
             session.console.line(clean(f"Revoked {descendant.text}."))
     raise Conflict(f"more tokens keep appearing; run `encamp acl token delete -cascade {accessor}` again")
+
+
+def _block_descendants(session: Session, accessor: str) -> None:
+    try:
+        session.call(DESCENDANTS_BLOCK, id=accessor)
+    except Unavailable as error:
+        if not error.details.get("too_old"):
+            raise
 
 
 def descendants(session: Session, accessors: set[str]) -> Iterator[Descendant]:

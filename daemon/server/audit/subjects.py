@@ -24,6 +24,7 @@ NAMED = {
     "ACL.UpsertToken": """acl_token.name | acl_token.accessor_id acl_token.type acl_token.policies acl_token.roles
         acl_token.global_ acl_token.expiration_time_ns expiration_ttl_ns""",
     "ACL.DeleteToken": "id",
+    "ACL.BlockDescendants": "id",
     "ACL.UpsertOneTimeToken": "",
     "ACL.ExchangeOneTimeToken": "",
     "ACL.UpsertAuthMethod": "auth_method.name | auth_method.type auth_method.token_locality auth_method.default",

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -26,6 +27,16 @@ from plugins.durations import format_duration
 RESET_FILE = "acl-bootstrap-reset"
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _LINKS_MAX = 1000
+_BLOCK_S = 600.0
+_BLOCKS_MAX = 100
+
+
+class _Block(NamedTuple):
+    """The tokens that descend from `ancestor` may create no tokens, except `spared`. Both are accessors."""
+
+    ancestor: str
+    spared: str
+    until_s: float
 
 
 class TokenEndpoints(ResourceEndpoints):
@@ -37,6 +48,7 @@ class TokenEndpoints(ResourceEndpoints):
         super().__init__(context)
         self._config = config
         self._tokens = tokens
+        self._blocks: deque[_Block] = deque(maxlen=_BLOCKS_MAX)
 
     def visible(self, request: api.TokenListRequest, call: Call) -> Iterable[SealedToken]:
         """Only a management token may list tokens."""
@@ -84,13 +96,11 @@ class TokenEndpoints(ResourceEndpoints):
                 )
             _uuid("accessor", token.accessor_id)
             _uuid("secret", token.secret_id)
-            return self._written(
-                await self._tokens.create(
-                    replace(
-                        token, expiration_time_ns=self._expiry(request), creators=self._context.creators(call)
-                    )
-                )
-            )
+            creators = self._context.creators(call)
+            if self._is_blocked(creators):
+                refuse(call.operation.name, "this token is being revoked, with the token that created it")
+            token = replace(token, expiration_time_ns=self._expiry(request), creators=creators)
+            return self._written(await self._tokens.create(token))
         before = self._tokens.open(self._tokens.find(token.accessor_id))
         # clients send back the TTL that they have read, which is rounded to seconds
         ttl_ns = request.expiration_ttl_ns
@@ -108,6 +118,22 @@ class TokenEndpoints(ResourceEndpoints):
             )
         after = replace(before, name=token.name, type=token.type, policies=token.policies, roles=token.roles)
         return self._written(await self._tokens.put(after, is_update=True))
+
+    @handles(api.DESCENDANTS_BLOCK)
+    async def block_descendants(self, request: api.IdWrite, call: Call) -> api.Empty:
+        """Stop the descendants of a token from creating tokens faster than the caller can revoke them.
+
+        The block is only in the leader's memory, and expires, so an interrupted revocation leaves nothing behind.
+        """
+        self._context.need_acls()
+        spared = call.bearer.id if call.bearer is not None else ""
+        self._blocks.append(_Block(request.id, spared, self._context.clock.mono_s() + _BLOCK_S))
+        return api.Empty(index=self._context.state.index)
+
+    def _is_blocked(self, creators: tuple[str, ...]) -> bool:
+        now_s = self._context.clock.mono_s()
+        in_force = (block for block in self._blocks if now_s < block.until_s)
+        return any(block.ancestor in creators and creators[0] != block.spared for block in in_force)
 
     def _checked(self, token: Token) -> Token:
         """The token with its roles by id. Policies need not exist yet."""

@@ -20,6 +20,7 @@ from tests.support.requests import least_request
 
 #: operation, capability, and who may call it besides servers and the agent's own socket. `node`: only about itself.
 TABLE = """
+ACL.BlockDescendants                cluster:manage               operator
 ACL.Bootstrap                       cluster:manage               operator
 ACL.Check                           self:read                    operator reader
 ACL.DeleteAuthMethod                cluster:manage               operator

@@ -352,3 +352,20 @@ async def test_a_role_with_a_deleted_policy_can_be_updated(guarded):
     assert (await put(replace(role, description="new"))).description == "new"
     with pytest.raises(EncampError, match="'other'"):
         await put(replace(role, policies=(Link(name="other"),)))
+
+
+async def test_blocked_descendants_create_no_tokens_for_a_while(guarded):
+    async def child_of(token):
+        return (await ask(guarded, api.TOKEN_PUT, token, acl_token=Token(type="management"))).token
+
+    leaver = await new_token(guarded, type="management")
+    grandchild = await child_of(await child_of(leaver))
+    successor = await child_of(leaver)
+    unrelated = await new_token(guarded, type="management")
+    await ask(guarded, api.DESCENDANTS_BLOCK, successor, id=leaver.accessor_id)
+    with pytest.raises(PermissionDenied, match="is being revoked"):
+        await child_of(grandchild)
+    await child_of(successor)
+    await child_of(unrelated)
+    await asyncio.sleep(601)
+    await child_of(grandchild)

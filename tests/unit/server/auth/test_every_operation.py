@@ -27,6 +27,7 @@ LEAST = {
         ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig
         ACL.UpsertOneTimeToken ACL.ExchangeOneTimeToken HTTPS.Root""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
+        ACL.BlockDescendants
         Machine.PlanRemoval Machine.PreflightRemoval Machine.Remove
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
