@@ -129,7 +129,7 @@ def plan(
         is_leader=server is not None and server.leader,
         is_ingress=node_id in state.routes.settings.approved,
         servers=tuple(sorted(other.name for other in servers if other is not server)),
-        absent_nodes=_absent_nodes(state, servers) if server else (),
+        absent_nodes=_absent_nodes(state, servers, node_id) if server else (),
         jobs=tuple(sorted({(alloc.namespace, alloc.job_id) for alloc in live})),
         jobs_with_data=tuple(jobs_with_data),
         paused_replicas=tuple(_colocated_replicas(state, jobs_with_data)),
@@ -150,8 +150,8 @@ def _colocated_replicas(state: State, jobs: Sequence[tuple[str, str]]) -> Iterat
             yield from (f"{job.id}.{group.name}" for group in job.task_groups if group.count > 1)
 
 
-def _absent_nodes(state: State, servers: Sequence[ServerHealth]) -> tuple[str, ...]:
-    machines = _machines(state, servers)
+def _absent_nodes(state: State, servers: Sequence[ServerHealth], removed_id: str) -> tuple[str, ...]:
+    machines = (machine for machine in _machines(state, servers) if removed_id not in machine.ids)
     names = sorted(machine.name for machine in machines if machine.is_down and machine.server is None)
     return tuple(names[:_NAMES_MAX])
 
