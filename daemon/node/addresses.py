@@ -18,6 +18,7 @@ from daemon.model.errors import Unavailable
 from daemon.model.node import LOST_ADDRESSES, MOVED_ADDRESSES, Node, NodeResources
 from daemon.node.config import NodeConfig
 from daemon.node.fingerprint import Fingerprints
+from daemon.node.heartbeat import Heartbeat
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.store import NodeStore
 
@@ -62,13 +63,13 @@ class LostAddresses:
         probes: Fingerprints,
         store: NodeStore,
         runners: Callable[[], Iterable[AllocRunner]],
-        on_change: Callable[[], None],
+        heartbeat: Heartbeat,
     ) -> None:
         self._config = config
         self._probes = probes
         self._store = store
         self._runners = runners
-        self._on_change = on_change
+        self._heartbeat = heartbeat
         self._attributes: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -89,12 +90,15 @@ class LostAddresses:
     def _compare(self, used: set[str], known: Uses, current: Uses) -> None:
         present = self._probes.addresses()
         lost = sorted(filter(_is_specific, used - present)) if present else []
-        moved = [f"{old}={new}" for old in lost if (new := successor(old, known, current))]
+        moved = []
+        # a clone of a running machine lacks its addresses too, and must not take its ports
+        if self._heartbeat.is_only_agent:
+            moved = [f"{old}={new}" for old in lost if (new := successor(old, known, current))]
         lists = {LOST_ADDRESSES: lost, MOVED_ADDRESSES: moved}
         attributes = {name: ",".join(items) for name, items in lists.items() if items}
         if attributes != self._attributes:
             self._attributes = attributes
-            self._on_change()
+            self._heartbeat.changed()
 
     def advertise(self, node: Node) -> Node:
         return replace(node, attributes=node.attributes | self._attributes) if self._attributes else node

@@ -276,7 +276,7 @@ class NodeAgent:
         )
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
         self._addresses = LostAddresses(
-            config, self._probes, self._store, self.runners.values, self._heartbeat.changed
+            config, self._probes, self._store, self.runners.values, self._heartbeat
         )
         self._load = LoadReporter(
             identity, self._server, self.runners.values, lambda: self._probes.resources(config).core_mhz

@@ -73,6 +73,9 @@ class Heartbeat:
         self._accepted = Signal()
         #: since when the servers say that another agent is this node; 0: they do not say so.
         self._refused_at = 0.0
+        self._first_accepted_at: float | None = None
+        #: the servers have accepted this agent for so long that they would have heard another one with its identity.
+        self.is_only_agent = False
         #: set after a server has accepted the registration and the first heartbeat.
         self.ready = ready
 
@@ -137,6 +140,8 @@ class Heartbeat:
         if not isinstance(error, Conflict):
             return
         now = time.monotonic()
+        self._first_accepted_at = None
+        self.is_only_agent = False
         self._refused_at = self._refused_at or now
         if now - self._refused_at >= max(DUPLICATE_AFTER_S, 2 * error.details.get("takeover_after_s", 0.0)):
             raise DuplicateAgent(error.message)
@@ -159,7 +164,12 @@ class Heartbeat:
             return answer
         self._on_answer(answer)
         self._interval_s = answer.heartbeat_ttl_ns / NS_PER_S
-        self._accepted_at = time.monotonic() + max(0.0, self._interval_s - BEAT_S)
+        now = time.monotonic()
+        self._accepted_at = now + max(0.0, self._interval_s - BEAT_S)
+        if self._first_accepted_at is None:
+            self._first_accepted_at = now
+        if now - self._first_accepted_at >= 2 * self._interval_s:
+            self.is_only_agent = True
         self._accepted.notify()
         self.ready.set()
         return answer

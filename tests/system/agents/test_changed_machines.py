@@ -1,5 +1,6 @@
 """Routes keep working when machines get other addresses, and after a clock is corrected."""
 
+import json
 import shutil
 
 import pytest
@@ -64,6 +65,25 @@ def test_a_node_needs_no_command_for_a_new_address_and_a_server_one(machines):
         60,
     )
     assert allocations() == before
+
+
+def test_a_clone_of_a_running_node_does_not_get_its_ports(machines):
+    server, node, clone, _ = machines
+    form_cluster(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", server.name)
+    server.as_root("job", "run", "-", stdin=routed("host", PLAIN))
+    [alloc] = json.loads(server.as_root("job", "allocs", "-json", "host"))
+
+    node.restart_agent(lambda: clone.shell("cp", "-a", str(node.dir), str(clone.dir)))
+    log = node.home / "again.log"
+    wait_for("the node's agent", lambda: log.exists() and "is up" in log.read_text(), 60)
+    server.as_root("job", "run", "-", stdin=routed("later", PLAIN))
+    config = clone.dir / "config/encamp.hcl"
+    config.write_text(config.read_text().replace(str(node.dir), str(clone.dir)))
+    assert "is a copy of its data_dir" in clone.run("agent", "-config", str(config.parent), code=1)
+
+    resources = json.loads(server.as_root("alloc", "status", "-json", alloc["ID"]))["AllocatedResources"]
+    assert {port["HostIP"] for port in resources["Shared"]["Ports"]} == {node.ip}
 
 
 def test_certificates_of_a_clock_that_was_ahead_are_renewed(machines):
