@@ -51,6 +51,7 @@ from daemon.server.controllers.quota_region import QuotaRegion
 from daemon.server.controllers.rebalance.controller import RebalanceController
 from daemon.server.controllers.replication import Replication
 from daemon.server.controllers.revocations import Revocations
+from daemon.server.controllers.subscriptions import Dispatcher
 from daemon.server.controllers.volumes.controller import VolumeController
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
@@ -86,8 +87,6 @@ class Leader:
         self._context = context
         self._log = log_
         self._controllers: list[Controller] = []
-        #: the topics of an entry -> the controllers that observe one of them.
-        self._observers: dict[tuple[str, ...], list[Controller]] = {}
         self.waits = Waits()
         self.grants = Grants(context, self.waits)
         add = self._add
@@ -115,6 +114,9 @@ class Leader:
         self.rebalance = add(RebalanceController(context))
         self._add_planned_work()
         self._add_housekeeping(config, regions, tokens)
+        self._dispatcher = Dispatcher(
+            [each for controller in self._controllers for each in controller.subscriptions()]
+        )
         self.evaluation = EvaluationService(
             context.state,
             log_.propose_nowait,
@@ -154,20 +156,14 @@ class Leader:
         add(WallTimeController(context))
 
     def observe(self, changes: Changes) -> None:
-        """Consumer of changes."""
+        """Pass the changes of one log entry to the controllers and the evaluation service."""
         if changes.reset:
             for controller in self._controllers:
                 controller.reset()
                 controller.wake()
         else:
-            for controller in self._observers_of(changes.tables):
-                controller.observe(changes)
+            self._dispatcher.dispatch(changes)
         self.evaluation.observe(changes)
-
-    def _observers_of(self, topics: tuple[str, ...]) -> list[Controller]:
-        if topics not in self._observers:
-            self._observers[topics] = [each for each in self._controllers if each.observes(topics)]
-        return self._observers[topics]
 
     async def start(self, grace_s: float) -> None:
         """Read the state and start the services. Every node gets `grace_s` and one expiry time to find this server."""

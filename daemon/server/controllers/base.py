@@ -1,7 +1,8 @@
 """Controller: a loop of the leader that brings the state closer to what it should be.
 
-Theory: `observe` only takes notes and wakes the loop; `reconcile` reads the state and proposes what is missing. It is
-level-triggered: after a refused proposal, a missed change or an election, the next pass finds the same need again.
+Theory: the handlers of its subscriptions only take notes and wake the loop; `reconcile` reads the state and proposes
+what is missing. It is level-triggered: after a refused proposal, a missed change or an election, the next pass finds
+the same need again.
 """
 
 from __future__ import annotations
@@ -13,16 +14,13 @@ from abc import ABC, abstractmethod
 from daemon.aio.signal import Signal
 from daemon.model.errors import EncampError
 from daemon.server.context import ServerContext
-from daemon.state.changes import Changes
-from daemon.state.tables import TOPICS
+from daemon.server.controllers.subscriptions import Subscription
 from plugins.loops import note_failure, note_success
 
 
 class Controller(ABC):
     """One for each leadership. `Leader` passes it the changes, and runs it as a task."""
 
-    #: `observe` is called only for entries that change one of these topics of the state; empty: for all.
-    topics: tuple[str, ...] = ()
     #: how a pass that has failed is logged: "<failure>: <error>".
     log = logging.getLogger("encamp.server")
     failure = "a task of the leader failed and will be retried"
@@ -32,12 +30,6 @@ class Controller(ABC):
     #: the shortest pause between two passes; 0: none. Slow passes pause longer, up to `retry_s`.
     pause_s = 0.0
 
-    def __init_subclass__(cls) -> None:
-        super().__init_subclass__()
-        # otherwise the controller would miss changes silently
-        if unknown := set(cls.topics) - set(TOPICS):
-            raise TypeError(f"{cls.__name__} observes {sorted(unknown)}; the topics are {', '.join(TOPICS)}")
-
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         self._wakeup = Signal()
@@ -45,13 +37,9 @@ class Controller(ABC):
     def reset(self) -> None:  # noqa: B027
         """Read the whole state: before the first pass, and after the state was replaced."""
 
-    def observe(self, changes: Changes) -> None:  # noqa: B027
-        """Note what one log entry has changed."""
-
-    def observes(self, topics: tuple[str, ...]) -> bool:
-        """Whether `observe` has anything to do for an entry with these topics."""
-        is_concerned = not self.topics or not set(topics).isdisjoint(self.topics)
-        return is_concerned and type(self).observe is not Controller.observe
+    def subscriptions(self) -> list[Subscription]:
+        """The changes that it follows. For one log entry, the handlers are called in this order."""
+        return []
 
     @abstractmethod
     async def reconcile(self) -> float | None:

@@ -17,6 +17,7 @@ from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.subscriptions import Subscription, on_every_entry
 from daemon.server.submission import Submission
 from daemon.state.changes import Changes
 from daemon.state.commands import DeploymentStatusUpdate, DeploymentWait, EvalsUpsert
@@ -45,18 +46,18 @@ class DependencyController(Controller):
         self._waiters.clear()
         self._due = {job.key: 0 for job in self._context.state.jobs() if job.has_dependencies}
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_every_entry(self._observe)]
+
+    def _observe(self, changes: Changes) -> None:
         """Note the jobs that begin to wait, and those whose dependencies have changed."""
-        due = {
-            (each.namespace, each.job_id) for _, each in changes.evals if each is not None and each.awaited
-        }
+        due = set()
+        for _, evaluation in changes.evals:
+            if evaluation is not None and evaluation.awaited:
+                due.add((evaluation.namespace, evaluation.job_id))
         if self._waiters:
-            pairs = (*changes.allocs, *changes.evals, *changes.deployments)
-            rows = [after or before for before, after in pairs]
-            rows += [each for pair in changes.pairs_of("services") for row in pair if row for each in row[:1]]
-            changed = {(row.namespace, row.job_id) for row in rows if row is not None}
-            changed |= {job.key for pair in changes.jobs for job in pair if job is not None}
-            due.update(*(self._waiters.pop(key, ()) for key in changed))
+            for key in _affected_jobs(changes):
+                due.update(self._waiters.pop(key, ()))
         if due:
             self._due.update(dict.fromkeys(due, 0))
             self.wake()
@@ -124,6 +125,21 @@ class DependencyController(Controller):
             evaluation = context.evaluation(job, Trigger.QUEUED_ALLOCS)
             await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=(evaluation,)))
         return bool(awaited)
+
+
+def _affected_jobs(changes: Changes) -> set[JobKey]:
+    """The jobs that an entry has changed, or whose allocations, evaluations, deployments or services it has."""
+    keys = {job.key for pair in changes.jobs for job in pair if job is not None}
+    for before, after in (*changes.allocs, *changes.evals, *changes.deployments):
+        row = after or before
+        if row is not None:
+            keys.add((row.namespace, row.job_id))
+    for old_instances, new_instances in changes.pairs_of("services"):
+        # they all belong to one allocation
+        instances = new_instances or old_instances
+        if instances:
+            keys.add((instances[0].namespace, instances[0].job_id))
+    return keys
 
 
 def check_cycles(submission: Submission) -> list[str]:

@@ -8,13 +8,14 @@ delay: by then its holder has noticed that it lost the servers, and has stopped 
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.variable import SealedVariable, VariableLock
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.state.commands.variables import VariableRelease
 
 log = logging.getLogger("encamp.variables")
@@ -25,8 +26,6 @@ _RETRY_S = 5.0
 
 class Locks(Controller):
     """Releases locks that have expired."""
-
-    topics = ("variables",)
 
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
@@ -39,9 +38,12 @@ class Locks(Controller):
         for variable in self._context.state.variables.below(""):
             self._follow(variable.key, variable)
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_keys(self._context.state.table("variables"), self._observe_variables)]
+
+    def _observe_variables(self, keys: Sequence[Key]) -> None:
         """Follow locks that were acquired and released."""
-        for key in changes.keys_of("variables"):
+        for key in keys:
             self._follow(key, self._context.state.variables.get(*key))
 
     def _follow(self, key: Key, variable: SealedVariable | None) -> None:

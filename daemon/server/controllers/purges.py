@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from daemon.model.alloc import Allocation
+from daemon.model.job import Job
 from daemon.server.controllers.base import Controller
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_jobs
 from daemon.state.commands import JobsPurge
 
 
@@ -13,9 +15,12 @@ class Purges(Controller):
     failure = "purging stopped jobs failed and will be retried"
     pause_s = 0.02
 
-    def observe(self, changes: Changes) -> None:
-        """The last allocation of such a job may have ended."""
-        if (changes.allocs or changes.jobs) and len(self._context.state.table("purges")):
+    def subscriptions(self) -> list[Subscription]:
+        return [on_allocs(self._observe), on_jobs(self._observe)]
+
+    def _observe(self, rows: Changed[Allocation | Job]) -> None:
+        """Wake while a purge is waiting, because the last allocation of its job may have ended."""
+        if rows and len(self._context.state.table("purges")):
             self.wake()
 
     async def reconcile(self) -> None:

@@ -26,8 +26,8 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status as RouteStatus
+from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.changes import Changes
 from daemon.state.commands import AlertsReport, LeaderAlive
 from gossip import Status
 from plugins.loops import keep_running
@@ -38,7 +38,6 @@ INTERVAL_S, _INTERVAL_MAX_S = 2.0, 15.0
 class AlertController(Controller):
     """Decides what is sent; `Deliveries` sends it."""
 
-    topics = ("alerts",)
     log = logging.getLogger("encamp.alerts")
     failure = "queueing a notification failed and will be retried"
 
@@ -73,9 +72,12 @@ class AlertController(Controller):
         #: the alerts about the sets of `apply`, and the index of the variables that they come from.
         self._of_sets: tuple[int, list[Alert]] = 0, []
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_keys(self._context.state.table("notifiers"), self._observe_notifiers)]
+
+    def _observe_notifiers(self, names: Sequence[str]) -> None:
         """Wake for the first notifier."""
-        if not self._groupings and changes.keys_of("notifiers"):
+        if names and not self._groupings:
             self.wake()
 
     async def run(self) -> None:

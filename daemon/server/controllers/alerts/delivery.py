@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -26,8 +26,8 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.alerts.messages import payload
 from daemon.server.controllers.alerts.sender import Send
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.changes import Changes
 from daemon.state.commands import NotifierAttempt
 from plugins.loops import failing_loops
 
@@ -60,8 +60,6 @@ def _is_due(record: Reported, row: StoredNotifier, message: Message) -> bool:
 class Deliveries(Controller):
     """Idle without notifiers."""
 
-    topics = ("alerts",)
-
     def __init__(
         self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
     ) -> None:
@@ -74,9 +72,12 @@ class Deliveries(Controller):
         #: by name and modify index: a notifier that is applied again retries at once.
         self._scopes: dict[tuple[str, int], Scope] = {}
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_keys(self._context.state.table("notifiers"), self._observe_notifiers)]
+
+    def _observe_notifiers(self, names: Sequence[str]) -> None:
         """Wake for notifiers and their queues."""
-        if changes.keys_of("notifiers"):
+        if names:
             self.wake()
 
     async def run(self) -> None:

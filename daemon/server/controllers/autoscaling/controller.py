@@ -20,8 +20,8 @@ from daemon.model.scaling import LOAD_INTERVAL_S, AllocLoad
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.routes import RouteController
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_jobs
 from daemon.server.places import beyond_limits
-from daemon.state.changes import Changes
 from daemon.state.commands import JobScale
 from plugins.loops import keep_running
 
@@ -50,8 +50,12 @@ class Autoscaler(Controller):
     def reset(self) -> None:
         self._jobs = {job.key: {} for job in self._context.state.jobs() if job.has_targets and not job.stop}
 
-    def observe(self, changes: Changes) -> None:
-        for before, after in changes.jobs:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_jobs(self._observe_jobs)]
+
+    def _observe_jobs(self, jobs: Changed[Job]) -> None:
+        """Follow the jobs that have targets. A new version starts without earlier recommendations."""
+        for before, after in jobs:
             if before is not None and after is not None and before.version == after.version:
                 continue
             if after is not None and after.has_targets and not after.stop:

@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 
+from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.csi import CSIVolume, VolumeKey, VolumeRecords, requests_of
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.evaluation import Evaluation
+from daemon.model.node import Node
 from daemon.model.volume import READY
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.csi import rules
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_keys, on_nodes
 from daemon.state.commands.csi import CSIUpdate
 
 Change = Callable[[VolumeRecords], VolumeRecords | None]
@@ -30,7 +32,6 @@ Change = Callable[[VolumeRecords], VolumeRecords | None]
 class CSIController(Controller):
     """Releases and grants claims, and assigns the calls of controllers."""
 
-    topics = ("allocs", "csi", "nodes")
     log = logging.getLogger("encamp.csi")
     failure = "updating a CSI volume failed and will be retried"
 
@@ -47,22 +48,46 @@ class CSIController(Controller):
         self._due = {each.key for each in self._context.state.volumes.csi.all()}
         self._waiting = {}
 
-    def observe(self, changes: Changes) -> None:
-        """Note the volumes whose records, allocations or nodes have changed."""
+    def subscriptions(self) -> list[Subscription]:
+        return [
+            on_keys(self._context.state.table("csi_volumes"), self._observe_volumes),
+            on_allocs(self._observe_allocs),
+            on_nodes(self._observe_nodes),
+        ]
+
+    def _observe_volumes(self, keys: Sequence[str]) -> None:
+        """Note the volumes whose records have changed."""
+        if not self._context.state.volumes.csi:
+            return
+        for key in keys:
+            namespace, _, id_ = key.partition("/")
+            self._due.add((namespace, id_))
+        if self._due:
+            self.wake()
+
+    def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
+        """Note the volumes of the allocations that have ended."""
+        if not self._context.state.volumes.csi:
+            return
+        for before, after in allocs:
+            if before is not None and (after is None or after.client_terminal):
+                ids = before.allocated_resources.shared.csi_volumes
+                self._due.update((before.namespace, id_) for id_ in ids)
+        if self._due:
+            self.wake()
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
+        """Note the volumes that are attached to these nodes, or may be waiting for their plugins."""
         csi = self._context.state.volumes.csi
         if not csi:
             return
-        for key in changes.keys_of("csi_volumes"):
-            namespace, _, id_ = key.partition("/")
-            self._due.add((namespace, id_))
-        for before, after in changes.allocs:
-            if before is not None and (after is None or after.client_terminal):
-                ids = before.allocated_resources.shared.csi_volumes
-                self._due.update((before.namespace, each) for each in ids)
-        for node in (each for pair in changes.nodes for each in pair if each is not None):
-            self._due.update(each.key for each in csi.attachments_on(node.id))
-            if node.csi_plugins or csi.calls_of(node.id):
-                self._due.update(self._waiting)
+        for before, after in nodes:
+            for node in (before, after):
+                if node is None:
+                    continue
+                self._due.update(attachment.key for attachment in csi.attachments_on(node.id))
+                if node.csi_plugins or csi.calls_of(node.id):
+                    self._due.update(self._waiting)
         if self._due:
             self.wake()
 

@@ -34,8 +34,8 @@ from daemon.server.controllers.deployments.rules import (
     next_deadline_ns,
     with_successors_deadlines,
 )
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_deployments
 from daemon.state.allocs.task_packing import mentions_restart
-from daemon.state.changes import Changes
 from daemon.state.commands import (
     AllocTransition,
     Command,
@@ -61,8 +61,6 @@ EVAL_GAP_S = 1.0
 class DeploymentController(Controller):
     """Fails and promotes deployments, and asks for their evaluations."""
 
-    topics = ("allocs", "deployments")
-
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         #: deployments to check before the next tick.
@@ -81,18 +79,24 @@ class DeploymentController(Controller):
         self._timed: set[str] = set()
         self._next_tick_s = self._next_resync_s = context.clock.mono_s()
 
-    def observe(self, changes: Changes) -> None:
-        """Note which deployments must be checked."""
-        for before, after in changes.deployments:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_deployments(self._observe_deployments), on_allocs(self._observe_allocs)]
+
+    def _observe_deployments(self, deployments: Changed[Deployment]) -> None:
+        """Note their progress and deadlines, and which of them must be checked."""
+        for before, after in deployments:
             if after is None or not after.active:
                 self._forget((before or after).id)  # type: ignore[union-attr]
                 continue
             if before is not None and _healthy(after) > _healthy(before):
-                self._note_progress(after.id, changes.index)
+                self._note_progress(after.id, self._context.state.index)
             self._watch_deadline(after)
             if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
                 self._check_soon(after.id)
-        for _, alloc in changes.allocs:
+
+    def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
+        """Note the active deployments that have a failing allocation."""
+        for _, alloc in allocs:
             if alloc is not None and alloc.deployment_id and _is_failing(alloc):
                 row = self._context.state.deployment(alloc.deployment_id)
                 if row is not None and row.active:

@@ -7,6 +7,7 @@ only these jobs, because availability also changes with time alone.
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from daemon.health.availability import Purpose, group_availability
@@ -18,7 +19,7 @@ from daemon.model.policies import MINUTE
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_evals, on_jobs, on_keys
 from daemon.state.commands import EvalsUpsert
 from daemon.state.job_index import JobKey
 
@@ -38,7 +39,6 @@ class _WaitingJob:
 class BudgetController(Controller):
     """Idle while no job waits."""
 
-    topics = ("evals", "disruptions", "jobs")
     log = logging.getLogger("encamp.disruptions")
     failure = "evaluating the jobs that wait for their disruption budget failed and will be retried"
     pause_s = 0.05
@@ -56,14 +56,30 @@ class BudgetController(Controller):
             if evaluation.budget_waits
         }
 
-    def observe(self, changes: Changes) -> None:
-        for key in changes.keys_of("disruptions"):
+    def subscriptions(self) -> list[Subscription]:
+        return [
+            on_keys(self._context.state.table("disruptions"), self._observe_disruptions),
+            on_jobs(self._observe_jobs),
+            on_evals(self._observe_evaluations),
+        ]
+
+    def _observe_disruptions(self, keys: Sequence[JobKey]) -> None:
+        """End the waits of the jobs whose budget has allowed a stop."""
+        for key in keys:
             self._waits.forget(key)
-        for old_job, job in changes.jobs:
-            if job is None and old_job is not None:
-                self._waits.forget(old_job.key)
-        for before, after in changes.evals:
-            if before is not None and (self._jobs or (after is not None and after.budget_waits)):
+
+    def _observe_jobs(self, jobs: Changed[Job]) -> None:
+        """End the waits of the jobs that were removed."""
+        for before, after in jobs:
+            if after is None and before is not None:
+                self._waits.forget(before.key)
+
+    def _observe_evaluations(self, evaluations: Changed[Evaluation]) -> None:
+        """Follow the jobs that begin or cease to wait."""
+        for before, after in evaluations:
+            if before is None:
+                continue  # it has not run yet
+            if self._jobs or (after is not None and after.budget_waits):
                 self._observe_evaluation(before, after)
 
     def _observe_evaluation(self, before: Evaluation, after: Evaluation | None) -> None:

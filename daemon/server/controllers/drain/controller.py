@@ -10,15 +10,18 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
+from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Disruption
 from daemon.model.enums import Trigger
 from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
+from daemon.model.node import Node
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.waits import Waits
 from daemon.server.controllers.drain.rules import JobKey, Step, step
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_jobs, on_nodes
 from daemon.state.commands import AllocTransition, DrainsComplete, EvalsUpsert
 
 log = logging.getLogger("encamp.drainer")
@@ -42,24 +45,35 @@ class DrainController(Controller):
         self._nodes: set[str] = set()
         self._concerned: set[JobKey] = set()
 
-    def observe(self, changes: Changes) -> None:
-        """Follow nodes that begin or stop draining, and changes of the jobs on them."""
-        for before, after in changes.nodes:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_nodes(self._observe_nodes), on_allocs(self._observe_allocs), on_jobs(self._observe_jobs)]
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
+        """Follow nodes that begin or stop draining."""
+        for before, after in nodes:
             if after is not None and after.drain_strategy is not None:
                 self._nodes.add(after.id)
                 self.wake()
             elif before is not None:
                 self._nodes.discard(before.id)
+
+    def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
+        """Wake for the allocations on draining nodes, and for the others of their jobs."""
         if not self._nodes:
             return
-        for old, new in changes.allocs:
-            alloc = new or old
-            if alloc is not None and (
-                alloc.node_id in self._nodes or (alloc.namespace, alloc.job_id) in self._concerned
-            ):
+        for before, after in allocs:
+            alloc = after or before
+            if alloc is None:
+                continue
+            if alloc.node_id in self._nodes or (alloc.namespace, alloc.job_id) in self._concerned:
                 self.wake()
                 return
-        if any(job is not None and job.key in self._concerned for _, job in changes.jobs):
+
+    def _observe_jobs(self, jobs: Changed[Job]) -> None:
+        """Wake for the jobs that run on draining nodes."""
+        if not self._nodes:
+            return
+        if any(job is not None and job.key in self._concerned for _, job in jobs):
             self.wake()
 
     def reset(self) -> None:

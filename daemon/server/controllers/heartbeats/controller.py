@@ -21,9 +21,9 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.heartbeats.grace import Arrivals
 from daemon.server.controllers.heartbeats.heartbeat import Heartbeats
 from daemon.server.controllers.heartbeats.liveness import is_excused, status_of_silent
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes
 from daemon.server.nodes import evals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
-from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
 from daemon.state.commands.nodes import NodeRestart
 
@@ -36,8 +36,6 @@ SILENT_AT_ONCE = 64
 
 class HeartbeatController(Controller):
     """What only the leader knows about nodes."""
-
-    topics = ("nodes",)
 
     def __init__(
         self,
@@ -73,9 +71,12 @@ class HeartbeatController(Controller):
         grace_s = max(grace_s, self._settings.failover_heartbeat_ttl_s - self.heartbeats.expiry_s)
         self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_nodes(self._observe_nodes)]
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Forget nodes that were removed."""
-        for before, after in changes.nodes:
+        for before, after in nodes:
             if after is None and before is not None:
                 self.heartbeats.forget(before.id)
                 self._agents.forget(before.id)

@@ -12,7 +12,7 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import allocs_at, hanging_addresses
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.ingress.status import Status
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.state.commands import FailingRoutesPut
 from daemon.state.job_index import JobKey
 
@@ -22,7 +22,6 @@ _INTERVAL_S = 1.0
 class RouteFailureController(Controller):
     """Idle without routes. It is apart from `RouteController`, which must never wait for the log."""
 
-    topics = ("jobs",)
     log = logging.getLogger("encamp.ingress")
     failure = "recording the failures of routes failed and will be retried"
 
@@ -31,8 +30,10 @@ class RouteFailureController(Controller):
         self._routes = routes
         self._is_idle = True
 
-    def observe(self, changes: Changes) -> None:
-        """Wake for the first route."""
+    def subscriptions(self) -> list[Subscription]:
+        return [on_topic("jobs", self._wake_for_first_route)]
+
+    def _wake_for_first_route(self) -> None:
         if self._is_idle and self._context.state.routes.claims:
             self.wake()
 

@@ -33,6 +33,7 @@ from daemon.model.ingress import (
     Transport,
     Upstream,
 )
+from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
 from daemon.rpc.address import parse_address
@@ -41,6 +42,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import Backend, backends_of, by_route
 from daemon.server.controllers.ingress.failures import current_failure
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_every_entry
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 from plugins.loops import keep_running
@@ -121,35 +123,49 @@ class RouteController(Controller):
         self._stale_jobs = set(self._context.state.routes.claims)
         self._is_stale = True
 
+    def subscriptions(self) -> list[Subscription]:
+        return [on_every_entry(self.observe)]
+
     def observe(self, changes: Changes) -> None:
-        known = self._of_jobs
-        claims = self._context.state.routes.claims
-        if changes.jobs and (claims or known):
-            keys = (each.key for pair in changes.jobs for each in pair if each is not None)
-            self._stale_jobs.update(key for key in keys if key in claims or key in known)
-        if known:
-            services = self._context.state.services
-            moved = (
-                after.id
-                for before, after in changes.nodes
-                if before and after and before.status != after.status
-            )
-            rows = chain(*changes.pairs_of("services"), *map(services.of_node, moved))
-            touched = chain(
-                (each for pair in changes.allocs for each in pair if each), (row[0] for row in rows if row)
-            )
-            self._stale_jobs.update(known.keys() & {(each.namespace, each.job_id) for each in touched})
-            if changes.keys_of("services"):
-                # the withdrawal of a suspected instance has no event
-                self._stale_jobs.update(self._with_suspects)
-        if self.backends or "ingress" in changes.tables:
-            self._is_stale |= bool(
-                _SETTINGS.intersection(changes.tables)
-                or self._variables.intersection(changes.keys_of("variables"))
-                or changes.keys_of("servers")
-            )
+        """Note the jobs whose backends are out of date, and whether the configuration is."""
+        if changes.jobs:
+            self._observe_jobs(changes.jobs)
+        if self._of_jobs:
+            self._observe_instances(changes)
+        is_in_use = bool(self.backends) or "ingress" in changes.tables
+        if is_in_use and self._affects_config(changes):
+            self._is_stale = True
         if self._is_stale or self._stale_jobs:
             self.wake()
+
+    def _observe_jobs(self, jobs: Changed[Job]) -> None:
+        """Mark the changed jobs that have or had routes as stale."""
+        claims = self._context.state.routes.claims
+        if claims or self._of_jobs:
+            keys = (job.key for pair in jobs for job in pair if job is not None)
+            self._stale_jobs.update(key for key in keys if key in claims or key in self._of_jobs)
+
+    def _observe_instances(self, changes: Changes) -> None:
+        """Mark the routed jobs as stale whose allocations, services or nodes have changed."""
+        touched = {(alloc.namespace, alloc.job_id) for pair in changes.allocs for alloc in pair if alloc}
+        # each row has the service instances of one allocation
+        rows = [row for pair in changes.pairs_of("services") for row in pair]
+        for before, after in changes.nodes:
+            if before and after and before.status != after.status:
+                rows.extend(self._context.state.services.of_node(after.id))
+        touched.update((row[0].namespace, row[0].job_id) for row in rows if row)
+        self._stale_jobs.update(self._of_jobs.keys() & touched)
+        if changes.keys_of("services"):
+            # the withdrawal of a suspected instance has no event
+            self._stale_jobs.update(self._with_suspects)
+
+    def _affects_config(self, changes: Changes) -> bool:
+        """Whether an entry changes settings, variables or servers from which the configuration is made."""
+        return bool(
+            _SETTINGS.intersection(changes.tables)
+            or self._variables.intersection(changes.keys_of("variables"))
+            or changes.keys_of("servers")
+        )
 
     async def run(self) -> None:
         """A fault here must not end the server."""

@@ -26,6 +26,7 @@ from daemon.server.controllers.launches.periodic import (
     periodic_child,
     replanned,
 )
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_jobs
 from daemon.state.changes import Changes, Launched
 from daemon.state.commands import PeriodicLaunch
 from daemon.state.commands.cluster import LaunchesReplan
@@ -55,9 +56,12 @@ class LaunchController(Controller):
         #: jobs whose plan may come from a clock that was later set back.
         self._to_replan: list[JobKey] = []
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_jobs(self._observe_jobs)]
+
+    def _observe_jobs(self, jobs: Changed[Job]) -> None:
         """Follow jobs that came, changed, or were launched."""
-        for _, job in changes.jobs:
+        for _, job in jobs:
             if job is not None and job.periodic is not None:
                 self._plan(job)
 

@@ -15,8 +15,8 @@ from daemon.model.node import Node
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.mass_loss.rules import MINUTE_NS, headroom, losses, per_minute, release_times
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
 from daemon.server.nodes import evals
-from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
 from daemon.state.commands.nodes import NodesRelease
 
@@ -31,7 +31,6 @@ RELEASED_AT_ONCE = 64
 class MassLossController(Controller):
     """Holds lost nodes, and releases them at a steady rate."""
 
-    topics = ("nodes", "settings")
     failure = "replacing the allocations of lost nodes failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:
@@ -59,10 +58,13 @@ class MassLossController(Controller):
 
     # ---- following the state ----
 
-    def observe(self, changes: Changes) -> None:
+    def subscriptions(self) -> list[Subscription]:
+        return [on_nodes(self._observe_nodes), on_topic("settings", self._observe_settings)]
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Follow nodes that are held, released, or back."""
         was_active = bool(self._held)
-        for before, after in changes.nodes:
+        for before, after in nodes:
             if after is not None and after.held:
                 self._held.add(after.id)
             elif before is not None and before.held:
@@ -71,16 +73,17 @@ class MassLossController(Controller):
                     self._released += 1
                 else:
                     self._returned += 1
-            elif (
-                was_active
-                and before is not None
-                and before.released_at_ns
-                and after is not None
-                and not after.lost
-            ):
-                self._released_ns.append(before.released_at_ns)
+            elif was_active and before is not None and before.released_at_ns:
+                is_back = after is not None and not after.lost
+                if is_back:
+                    self._released_ns.append(before.released_at_ns)
         # otherwise the timer is enough: each pass goes over all nodes, and thousands may return one by one
-        if was_active != bool(self._held) or (self._held and "settings" in changes.tables):
+        if was_active != bool(self._held):
+            self.wake()
+
+    def _observe_settings(self) -> None:
+        """Apply a new share to the held nodes at once."""
+        if self._held:
             self.wake()
 
     def reset(self) -> None:

@@ -15,8 +15,8 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.launches.periodic import next_ns
 from daemon.server.controllers.multiregion.rules import ABSENT, SILENT, Step, next_step, own_step
+from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.server.routing.to_region import RegionRouter
-from daemon.state.changes import Changes
 from daemon.state.commands.deployments import RolloutAdvance
 
 POLL_S = 1.0
@@ -26,7 +26,6 @@ _CALL_S = 5.0
 class RolloutController(Controller):
     """Advances the open rollouts."""
 
-    topics = ("rollouts",)
     log = logging.getLogger("encamp.multiregion")
     failure = "advancing a multiregion deployment failed and will be retried"
 
@@ -34,10 +33,8 @@ class RolloutController(Controller):
         super().__init__(context)
         self._regions = regions
 
-    def observe(self, changes: Changes) -> None:
-        """Begin with a new rollout at once."""
-        if "rollouts" in changes.tables:
-            self.wake()
+    def subscriptions(self) -> list[Subscription]:
+        return [on_topic("rollouts", self.wake)]
 
     async def reconcile(self) -> float | None:
         """Ask each region once about all open rollouts."""

@@ -15,14 +15,15 @@ from daemon.model.enums import ClientStatus, DesiredStatus
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
+from daemon.model.node import Node
 from daemon.model.scheduler_config import OFF, QuarantineConfig
 from daemon.scheduler.reconcile.reschedule import fail_time_ns
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.quarantine.rules import Marks, step, without_jobs
 from daemon.server.controllers.quarantine.scores import FailureScores, JobKey
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_allocs, on_nodes, on_topic
 from daemon.server.nodes import evals
-from daemon.state.changes import Changes
 from daemon.state.commands import NodesQuarantine
 
 log = logging.getLogger("encamp.quarantine")
@@ -36,7 +37,6 @@ _REMEMBERED = 6
 class QuarantineController(Controller):
     """Counts failures, and quarantines and releases nodes."""
 
-    topics = ("allocs", "nodes", "settings")
     log = log
     failure = "updating the quarantine of nodes failed and will be retried"
     pause_s = 0.2
@@ -61,9 +61,16 @@ class QuarantineController(Controller):
 
     # ---- following the state ----
 
-    def observe(self, changes: Changes) -> None:
-        """Count failures; forget what happened on nodes that left or were pardoned."""
-        for before, after in changes.nodes:
+    def subscriptions(self) -> list[Subscription]:
+        return [
+            on_nodes(self._observe_nodes),
+            on_allocs(self._observe_allocs),
+            on_topic("settings", self._observe_settings),
+        ]
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
+        """Note which nodes to check; forget what happened on those that left or were pardoned."""
+        for before, after in nodes:
             if after is not None and self._changed is not None and after.serving:
                 self._changed.add(after.id)
             if after is not None and after.quarantine is not None:
@@ -74,14 +81,20 @@ class QuarantineController(Controller):
                 self.scores.forget_node(before.id)
             elif after is not None and before is not None and after.pardoned_at_ns != before.pardoned_at_ns:
                 self.scores.forget_node(after.id)
-        for old, new in changes.allocs:
-            if new is not None and _is_failure(old, new):
-                self._count(new, changes.time_ns)
-                self.wake()
-        if "settings" in changes.tables:
-            self._changed = None
-        if "settings" in changes.tables or (changes.nodes and (self._marked or len(self.scores))):
+        if nodes and (self._marked or len(self.scores)):
             self.wake()
+
+    def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
+        """Count failures."""
+        for before, after in allocs:
+            if after is not None and _is_failure(before, after):
+                self._count(after, self._context.state.time_ns)
+                self.wake()
+
+    def _observe_settings(self) -> None:
+        """Check all nodes by the new settings."""
+        self._changed = None
+        self.wake()
 
     def reset(self) -> None:
         """Read the whole state."""

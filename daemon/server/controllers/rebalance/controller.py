@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.enums import Trigger
@@ -13,7 +13,7 @@ from daemon.model.job import Job
 from daemon.model.rebalance import EVEN, REPAIR, Move, Rebalance, RebalancePlan
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
-from daemon.state.changes import Changes
+from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.state.commands import RebalanceStart, RebalanceStep
 from daemon.state.state import State
 from plugins.loops import keep_running
@@ -25,7 +25,6 @@ STEP_S, AUTO_S = 0.5, 300.0
 class RebalanceController(Controller):
     """Advances the stored rebalance, and starts automatic ones."""
 
-    topics = ("rebalance",)
     log = logging.getLogger("encamp.rebalance")
     failure = "rebalancing failed and will be retried"
     pause_s = 0.1
@@ -36,12 +35,15 @@ class RebalanceController(Controller):
         # a new leader does not know yet which nodes are alive
         self._due_s = context.clock.mono_s() + AUTO_S
 
-    def observe(self, changes: Changes) -> None:
-        """A new setting takes effect at once."""
-        if "rebalance" in changes.tables:
-            if not changes.keys_of("rebalance"):
-                self._due_s = 0.0
-            self.wake()
+    def subscriptions(self) -> list[Subscription]:
+        return [on_keys(self._context.state.table("rebalance"), self._observe_rebalance)]
+
+    def _observe_rebalance(self, keys: Sequence[str]) -> None:
+        """Wake for a change of the rebalance, or of the setting of `-auto`, which shares its topic."""
+        if not keys:
+            # only the setting has changed, and it takes effect at once
+            self._due_s = 0.0
+        self.wake()
 
     async def plan(
         self, goals: Collection[str], max_moves: int, *, is_automatic: bool = False

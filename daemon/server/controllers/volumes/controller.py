@@ -13,6 +13,7 @@ from daemon.model.disruption import BUDGET_SINCE, Disruption
 from daemon.model.enums import JobStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
+from daemon.model.node import Node
 from daemon.model.volume import (
     BACKUP,
     LISTING,
@@ -28,13 +29,13 @@ from daemon.model.volume import (
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.disruptions.grants import Grants
+from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes, on_topic
 from daemon.server.controllers.volumes import rules
 from daemon.server.controllers.volumes.found import successor
 from daemon.server.controllers.volumes.moves import Planner, backed_up_together, require_idle
 from daemon.server.controllers.volumes.placement import is_current, lacks_identity, out_of_reach
 from daemon.server.controllers.volumes.replacements import unmet_dependency
 from daemon.server.controllers.volumes.repositories import Repositories, repository_of, stored_repository
-from daemon.state.changes import Changes
 from daemon.state.commands import (
     BackupRepositoryUpdate,
     RoomRelease,
@@ -55,10 +56,14 @@ _RESERVED_S = 300.0
 _DEPENDENCY_WAIT_NS = 60 * NS_PER_S
 
 
+def _is_moving_volumes(node: Node | None) -> bool:
+    """Whether the node has a drain that also moves its volumes."""
+    return node is not None and node.drain_strategy is not None and node.drain_strategy.move_volumes
+
+
 class VolumeController(Controller):
     """Idle unless a volume has an operation or a schedule."""
 
-    topics = ("cluster", "nodes", "volumes")
     log = log
     failure = "processing volume operations failed and will be retried"
     pause_s = 0.05
@@ -77,14 +82,22 @@ class VolumeController(Controller):
         #: the nodes with volumes that will get an identity when their agent is back or upgraded.
         self._unidentified: set[str] = set()
 
-    def observe(self, changes: Changes) -> None:
-        """Wake for changes of volumes, for drains that move them, and for upgrades."""
-        if "volumes" in changes.tables or (self._unidentified and "cluster" in changes.tables):
+    def subscriptions(self) -> list[Subscription]:
+        return [
+            on_topic("volumes", self.wake),
+            on_topic("cluster", self._observe_cluster),
+            on_nodes(self._observe_nodes),
+        ]
+
+    def _observe_cluster(self) -> None:
+        """Wake if an upgrade of the servers may let volumes get their identity."""
+        if self._unidentified:
             self.wake()
-        for _, node in changes.nodes:
-            if node and (
-                node.id in self._unidentified or (node.drain_strategy and node.drain_strategy.move_volumes)
-            ):
+
+    def _observe_nodes(self, nodes: Changed[Node]) -> None:
+        """Wake for drains that move volumes, and for nodes whose volumes lack an identity."""
+        for _, node in nodes:
+            if node is not None and (node.id in self._unidentified or _is_moving_volumes(node)):
                 self.wake()
 
     async def reconcile(self) -> float | None:

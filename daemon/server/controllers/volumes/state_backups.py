@@ -24,9 +24,9 @@ from daemon.model.snapshots import OWN_SCHEDULE
 from daemon.model.volume import PAUSES_SINCE
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
+from daemon.server.controllers.subscriptions import Subscription, on_topic
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.changes import Changes
 from daemon.state.commands import BackupRepositoryUpdate
 from daemon.state.snapshots.snapshot import StateSnapshot
 
@@ -42,7 +42,6 @@ _RETRY_S = 300.0
 class StateBackups(Controller):
     """Idle unless a target has a `snapshot_interval`."""
 
-    topics = ("backup_targets", "variables", "volumes")
     log = log
     failure = "storing the state in a backup target failed and will be retried"
 
@@ -55,11 +54,16 @@ class StateBackups(Controller):
         #: repository -> the index at which this leader has first seen it with snapshots.
         self._filled: dict[str, int] = {}
 
-    def observe(self, changes: Changes) -> None:
-        """Wake for targets and, while one takes snapshots, for keys and passwords."""
-        if "backup_targets" in changes.tables or (
-            self._tried and {"variables", "volumes"} & {*changes.tables}
-        ):
+    def subscriptions(self) -> list[Subscription]:
+        return [
+            on_topic("backup_targets", self.wake),
+            on_topic("variables", self._observe_secrets),
+            on_topic("volumes", self._observe_secrets),
+        ]
+
+    def _observe_secrets(self) -> None:
+        """Wake while a target takes snapshots, because a root key or a repository's password may be new."""
+        if self._tried:
             self.wake()
 
     async def reconcile(self) -> float | None:
