@@ -58,7 +58,7 @@ def read_notifier(data: bytes, name: str) -> tuple[Notifier, tuple[Diagnostic, .
 def _read_checked(
     noun: str, struct: type[T], check: Callable[[T], None], data: bytes, name: str
 ) -> tuple[T, tuple[Diagnostic, ...]]:
-    from daemon.jobspec.scope_file import read_struct
+    from daemon.jobspec.resource_file import read_struct
 
     row, warnings = read_struct(data, name, noun, struct)
     try:

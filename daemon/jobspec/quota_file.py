@@ -1,17 +1,11 @@
-"""Reads a quota specification: HCL, the same as JSON, or the JSON of the HTTP API. Pure.
-
-The limits of size and nesting are those of job files; daemon/model/quota.py limits the number of regions and devices.
-"""
+"""Reads the file of a quota. daemon/model/quota.py limits the number of its regions and devices. Pure."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from msgspec.structs import replace
-
-from daemon.jobspec.diagnostics import ordered, render
-from daemon.jobspec.read import read_file
-from daemon.jobspec.schema.blocks import BlockDef, Child, Key, block, keys
+from daemon.jobspec.resource_file import read_resource
+from daemon.jobspec.schema.blocks import BlockDef, Child, block, keys
 from daemon.jobspec.schema.build import Builder
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
@@ -24,11 +18,6 @@ _AMOUNTS = keys("cpu", "cores", "memory", "memory_max")
 _RESOURCES = block("region_limit", "", *_AMOUNTS, Child("device", _DEVICE), struct=QuotaResources)
 _LIMIT = block("limit", "", *keys("region"), Child("region_limit", _RESOURCES), struct=QuotaLimit)
 _QUOTA = block("quota", "", *keys("name", "description"), Child("limit", _LIMIT), struct=QuotaSpec)
-#: hashes and indexes are accepted in JSON, so that the output of `quota inspect -json` can be applied.
-_SET_BY_SERVERS = {
-    "quota": keys(Hash="string", CreateIndex="int", ModifyIndex="int"),
-    "limit": keys(Hash="string"),
-}
 
 #: Nomad's other limits, each with the values that limit nothing.
 _NOT_ENFORCED: dict[str, str] = {
@@ -46,28 +35,12 @@ _SUPPORT = Support(
 
 def read_quota(data: str | bytes, name: str) -> QuotaSpec:
     """The quota in a file. Raises: InvalidInput, with every mistake and its line."""
-    document, reader = read_file(data, name), Reader(support=_SUPPORT)
-    spec: QuotaSpec | None = None
-    if (body := document.body) is not None:
-        is_api = document.format == "json" and any(key in ("Name", "Limits") for key, _ in body.names())
-        definition = _with_json_names(_QUOTA) if is_api else _QUOTA
-        spec = _QuotaBuilder(reader).quota(definition, reader.whole(definition, body))
-    errors = ordered(each for each in (*document.found, *reader.found) if each.is_error)
-    if errors or spec is None:
-        raise InvalidInput(f"{name} is not a valid quota specification:\n\n{render(errors)}")
+
+    def build(reader: Reader, fields: Fields) -> QuotaSpec:
+        return _QuotaBuilder(reader).quota(_QUOTA, fields)
+
+    spec, _ = read_resource(data, name, _QUOTA, _SUPPORT, build)
     return spec
-
-
-def _with_json_names(definition: BlockDef) -> BlockDef:
-    """The block as the HTTP API writes it, so that messages use those names. A label is a key there."""
-    label = [Key("Name", field=definition.label)] if definition.label else []
-    named = (replace(each, name=each.json_names[0]) for each in definition.keys)
-    children = (
-        replace(each, name=each.json_names[0], block=each.block and _with_json_names(each.block))
-        for each in definition.children
-    )
-    members: tuple[Key | Child, ...] = (*label, *named, *_SET_BY_SERVERS.get(definition.name, ()), *children)
-    return block(definition.name, "", *members, struct=definition.struct)
 
 
 class _QuotaBuilder(Builder):
@@ -86,15 +59,16 @@ class _QuotaBuilder(Builder):
                         error.message if place else "a quota needs a name", place or fields.range
                     )
         for (at, *device), fault in limit_faults(spec):
-            limit = _inner(fields)[at]
-            self.reader.report(fault, (_inner(_inner(limit)[0])[device[0]] if device else limit).range)
+            faulty = _inner(fields)[at]
+            if device:
+                region_limit = _inner(faulty)[0]
+                faulty = _inner(region_limit)[device[0]]
+            self.reader.report(fault, faulty.range)
         return spec
 
     def build(self, definition: BlockDef, fields: Fields) -> Any:
         if definition.struct is QuotaLimit and not _inner(fields):
-            self.reader.report(
-                f"a limit needs a {definition.linked['region_limit'].name} block", fields.range
-            )
+            self.reader.report("a limit needs a region_limit block", fields.range)
         if definition.struct is QuotaDevice:
             key = definition.linked["count"].name
             if key not in fields.values and (*fields.path, key) not in self.reader.broken:

@@ -43,9 +43,10 @@ JSON = json.dumps({"name": "team", "limit": [{"region": "global", "region_limit"
 NOMAD = API.replace(
     '"CPU"', '"DiskMB": 0, "Networks": null, "Storage": {"VariablesMB": 0, "HostVolumesMB": 0}, "CPU"'
 )
+MIXED = API.replace('"Limits"', '"limit"').replace('"Region"', '"region"').replace('"Count"', '"COUNT"')
 
 
-@pytest.mark.parametrize("text", [HCL, JSON, API, NOMAD])
+@pytest.mark.parametrize("text", [HCL, JSON, API, NOMAD, MIXED])
 def test_every_form_gives_the_same_quota(text):
     assert read_quota(text, "q") == TEAM
 
