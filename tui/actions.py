@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from textual.binding import Binding, BindingType
 
-from daemon.api.resources import PLAIN_RESOURCES
 from daemon.api.views import ViewFrame
+from daemon.cli.views.listings import LISTINGS
 
 
 class Action(NamedTuple):
@@ -114,7 +114,6 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('events')", "9,V", "events"),
     Action("page('services')", "0", "services"),
     Action("page('variables')", "v", "variables"),
-    Action("page('routes')", "", "routes"),
     Action("page('alerts')", "W", "alerts"),
     Action("page('cluster')", "i", "cluster status", capability="node:read"),
     Action("page('volumes')", "", "volumes"),
@@ -122,7 +121,7 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('pools')", "", "node pools"),
     Action("page('quotas')", "", "quotas"),
     Action("page('tokens')", "", "ACL tokens"),
-    *(Action(f"page('{each.table}')", "", each.plural) for each in PLAIN_RESOURCES),
+    *(Action(f"page('{listing.name}')", "", listing.plural) for listing in LISTINGS if listing.name != "alerts"),
     Action("pages", "p", "menu of all pages"),
     # looking at the selected object
     Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),

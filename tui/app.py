@@ -40,6 +40,7 @@ from tui.page import Page
 from tui.pages import LISTS, list_page, page_of
 from tui.runs import Runs
 from tui.switching import choose_namespace, choose_region, choose_server, use_context
+from tui.tables import line_of
 from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
 from tui.usage import ROUND_S, Meter
 from tui.view_stream import ViewStream
@@ -76,7 +77,7 @@ def _new_page(name: str) -> Page:
     from tui import events, listings, servers, topology
 
     others = {"topology": topology.TopologyPage, "servers": servers.ServersPage, "events": events.EventsPage}
-    return (others.get(name) or listings.LISTINGS[name])()
+    return (others.get(name) or listings.PAGES[name])()
 
 
 def _is_subcommand(first: str, rest: list[str]) -> bool:
@@ -434,7 +435,7 @@ class Tui(ObjectActions):
         if isinstance(found, Lines):
             text = found.plain
         elif isinstance(found, Grid):
-            text = "\n".join("\t".join(str(cell) for cell in row.values()) for row in found.rows)
+            text = "\n".join(map(line_of, found.rows))
         else:
             return
         path = Path(f"encamp-{time.strftime('%Y%m%d-%H%M%S')}.txt").absolute()

@@ -7,21 +7,19 @@ from functools import partial
 from typing import Any, TypeVar
 
 from daemon.api.acl import TOKENS
-from daemon.api.alerts import ALERT_LIST
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.csi import CSI_LIST
-from daemon.api.ingress import ROUTE_LIST
 from daemon.api.namespaces import NAMESPACES
 from daemon.api.node_pools import NODE_POOLS
 from daemon.api.operation import Operation
 from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
-from daemon.api.resource import PlainResource, Resource
-from daemon.api.resources import PLAIN_RESOURCES
+from daemon.api.resource import Resource, payload
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_LIST, VOLUME_SUMMARIES, VolumeSummary
-from daemon.cli.text import clean, field_text
-from daemon.cli.views.alerts import severity
-from daemon.cli.views.ingress import certificate
+from daemon.cli.text import clean
+from daemon.cli.views.alerts import ALERTS
+from daemon.cli.views.listing import Listing
+from daemon.cli.views.listings import LISTINGS
 from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.model.quota import QuotaResources
 from tui.details import facts
@@ -30,7 +28,7 @@ from tui.host import Host
 from tui.output import Pane
 from tui.own_rows import OwnRowsPage
 from tui.page import Page
-from tui.tables import Row
+from tui.tables import Row, row_of
 
 A = TypeVar("A")
 
@@ -129,7 +127,12 @@ class VariablePage(ListingPage):
 
 
 class PolledPage(ListingPage):
-    """Its rows also change without a change of the state."""
+    """The page of a `Listing`. Its rows can also change without a change of the state."""
+
+    def __init__(self, listing: Listing[Any]) -> None:
+        super().__init__(
+            listing.plural.capitalize(), listing.name, listing.plural, partial(_rows_of, listing)
+        )
 
     def _read_if_stale(self) -> None:
         self._index = -1
@@ -139,9 +142,6 @@ class PolledPage(ListingPage):
 class AlertsPage(PolledPage):
     """The current alerts. A row stands for its job or node, too."""
 
-    def __init__(self) -> None:
-        super().__init__("Alerts", "alerts", "alerts", _alerts)
-
     def open_row(self, grid: Grid) -> None:
         """Open the job or the node, or else show the whole text."""
         if (row := grid.selected) is not None and not (row["job"] or row["node"]):
@@ -150,24 +150,9 @@ class AlertsPage(PolledPage):
             super().open_row(grid)
 
 
-async def _alerts(app: Host) -> list[Row]:
-    return [
-        {"id": each.id, "status": severity(each), "since": each.since_ns, "summary": each.summary, "job": each.job_id,
-         "namespace": each.namespace, "node": each.node_id,
-         "text": "\n".join(map(clean, (each.summary, *each.details)))}
-        for page in await app.runner.pages(ALERT_LIST, app.namespace)
-        for each in page.alerts
-    ]  # fmt: skip
-
-
-async def _routes(app: Host) -> list[Row]:
-    return [
-        {"id": each.id, "url": each.url, "status": each.status, "job": each.job_id, "namespace": each.namespace,
-         "instances": each.instances, "requests": each.requests_per_second, "errors": f"{each.error_percent:g}%",
-         "certificate": certificate(each, app.now_ns())}
-        for page in await app.runner.pages(ROUTE_LIST, app.namespace)
-        for each in page.routes
-    ]  # fmt: skip
+async def _rows_of(listing: Listing[Any], app: Host) -> list[Row]:
+    pages = await app.runner.pages(listing.operation, app.namespace)
+    return [row_of(listing, item, app.now_ns()) for page in pages for item in payload(page)]
 
 
 async def _variables(app: Host) -> list[Row]:
@@ -223,13 +208,6 @@ async def _permitted(app: Host, method: Operation[Any, A], namespace: str) -> li
 
 async def _all(app: Host, resource: Resource[Any]) -> list[Any]:
     return resource.rows(await app.runner.pages(resource.list))
-
-
-async def _plain(resource: PlainResource[Any], app: Host) -> list[Row]:
-    return [
-        {field: field_text(each, field) for field in resource.columns} | {"id": resource.key_of(each)}
-        for each in await _all(app, resource)
-    ]
 
 
 async def _namespaces(app: Host) -> list[Row]:
@@ -290,17 +268,13 @@ def tasks_page(target: Mapping[str, str]) -> Page:
     return ListingPage(f"tasks of {target['name']}", "tasks", "tasks", read, target)
 
 
-LISTINGS: dict[str, Callable[[], Page]] = {
-    "alerts": AlertsPage,
-    "routes": lambda: PolledPage("Routes", "routes", "routes", _routes),
+PAGES: dict[str, Callable[[], Page]] = {
+    **{listing.name: partial(PolledPage, listing) for listing in LISTINGS},
+    "alerts": partial(AlertsPage, ALERTS),
     "variables": partial(ListingPage, "Variables", "variables", "variables", _variables),
     "volumes": partial(ListingPage, "Volumes", "volumes", "volumes", _volumes),
     "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespaces", _namespaces),
     "pools": partial(ListingPage, "Node pools", "pools", "node pools", _pools),
     "quotas": partial(ListingPage, "Quotas", "quotas", "quotas", _quotas),
     "tokens": partial(ListingPage, "Tokens", "tokens", "tokens", _tokens),
-    **{
-        each.table: partial(ListingPage, each.title, each.table, each.plural, partial(_plain, each))
-        for each in PLAIN_RESOURCES
-    },
 }

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from daemon.api.resource import PlainResource, label_of
-from daemon.api.resources import PLAIN_RESOURCES
 from daemon.cli.text import clean, size, span
-from daemon.cli.views.alerts import STYLES
+from daemon.cli.views.listing import Field, Listing
+from daemon.cli.views.listings import LISTINGS
 from tui import formatting
 from tui.formatting import Styled
 
 Row = Mapping[str, Any]
+#: the key under which the row of a listing has its formatted cells.
+_CELLS = "cells"
 
 
 class Column(NamedTuple):
@@ -108,10 +109,33 @@ def _quota(source: str, title: str, unit: Callable[[float], str]) -> Column:
     return Column(source, title, 23, styled)
 
 
-def _plain(resource: PlainResource[Any]) -> tuple[Column, ...]:
-    """A narrow screen leaves out the last columns first."""
-    others = (_text(field, label_of(field), 16, rank) for rank, field in enumerate(resource.columns))
-    return _text("id", label_of(resource.key), 20, grows=True), *others
+def _column_of(field: Field[Any]) -> Column:
+    return Column(
+        field.title,
+        field.title,
+        field.width,
+        lambda row, now: row[_CELLS][field.title],
+        field.rank,
+        field.grows,
+    )
+
+
+def row_of(listing: Listing[Any], item: Any, now_ns: int) -> Row:
+    """The row of an object. Under the title of each column, it has the value that is sorted and searched."""
+    row: dict[str, Any] = dict(listing.identify(item))
+    cells = {}
+    for field in listing.fields:
+        cell = field.cell(item, now_ns)
+        text, style = (cell, "") if isinstance(cell, str) else cell
+        cells[field.title] = Styled(clean(text), style)
+        row[field.title] = field.sort_key(item) if field.sort_key else text
+    row[_CELLS] = cells
+    return row
+
+
+def line_of(row: Row) -> str:
+    """The values of a row, separated by tabs."""
+    return "\t".join(str(value) for key, value in row.items() if key != _CELLS)
 
 
 def _expires(row: Row, now: int) -> Styled:
@@ -280,21 +304,6 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("join_key", "Join key", 8, 1),
         _text("description", "Description", 20, grows=True),
     ),
-    "routes": (
-        _text("url", "URL", 30, grows=True),
-        _status(),
-        _text("job", "Job", 16),
-        _text("instances", "Instances", 9, 1),
-        _text("requests", "Requests/s", 10),
-        _text("errors", "Errors", 6),
-        _text("certificate", "Certificate", 24, 1),
-    ),
-    "alerts": (
-        Column("status", "Status", 8, lambda row, now: Styled(row["status"], STYLES[row["status"]])),
-        _age("since", "Since"),
-        _text("summary", "Summary", 40, grows=True),
-        _text("id", "ID", 36, 1),
-    ),
     "quotas": (
         _text("id", "Quota", 16),
         _quota("mhz", "CPU", formatting.hertz),
@@ -311,7 +320,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         Column("expires", "Expires", 9, _expires),
         _age("created", "Age"),
     ),
-    **{each.table: _plain(each) for each in PLAIN_RESOURCES},
+    **{listing.name: tuple(map(_column_of, listing.fields)) for listing in LISTINGS},
     "files": (
         _text("name", "Name", 30, grows=True),
         Column(

@@ -30,7 +30,8 @@ from daemon.model.scopes import DEFAULT
 def list_(session: Session, as_json: bool) -> None:
     """List active alerts, in all namespaces that you may read, and the silences. This needs no notifier."""
     pages = list(session.pages(api.ALERT_LIST, namespace=session.settings.namespace or "*"))
-    alerts, silences = [each for page in pages for each in page.alerts], pages[0].silences
+    alerts = [alert for page in pages for alert in page.alerts]
+    silences = pages[0].silences
     session.show(
         {"Alerts": alerts, "Silences": silences},
         views.alerts(alerts, silences, time.time_ns()),
@@ -96,7 +97,9 @@ def _selection(session: Session, pattern: str, job_id: str, node: str) -> Silenc
     """A pattern alone covers all namespaces, whichever one the context has."""
     if not (pattern or job_id or node or session.namespace):
         raise InvalidInput("say which alerts are meant, with a pattern, -namespace, -job or -node")
-    namespace = (session.namespace or DEFAULT) if job_id or not (pattern or node) else ""
+    namespace = ""
+    if job_id or not (pattern or node):
+        namespace = session.namespace or DEFAULT
     return Silence(
         pattern=pattern.rstrip("/") or pattern or "*",
         until_ns=0,
@@ -160,7 +163,7 @@ def test(session: Session, name: str) -> None:
 
 notifiers = resources.list_command(
     api.NOTIFIERS,
-    lambda rows: views.notifiers(rows, time.time_ns()),
+    lambda rows: views.NOTIFIERS.report(rows, time.time_ns()),
     "List the notifiers, and whether they work.",
 )
 delete = resources.delete_command(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -17,14 +16,15 @@ from daemon.cli.durations import DURATION
 from daemon.cli.failover import siblings
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import Cell, Report, clean, iso, span, table
+from daemon.cli.text import clean, span
+from daemon.cli.views.join_tokens import JOIN_TOKENS
 from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
 from daemon.model.addresses import is_loopback
 from daemon.model.armor import armor, unarmor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.join_token import PREFIX, JoinTicket, JoinToken
+from daemon.model.join_token import PREFIX, JoinTicket
 from daemon.rpc.address import parse_address
 
 
@@ -73,13 +73,16 @@ def token(
             "-list and -revoke cannot be combined with each other, or with the options of a new token"
         )
     if lists:
-        session.show(session.call(joining.JOIN_TOKEN_LIST).join_tokens, _token_list, as_json=as_json)
+        tokens = session.call(joining.JOIN_TOKEN_LIST).join_tokens
+        session.show(tokens, JOIN_TOKENS.report(tokens, time.time_ns()), as_json=as_json)
     elif revoke is not None:
         id_ = unarmor(PREFIX, revoke, JoinTicket, "join token").id if revoke.startswith(PREFIX) else revoke
         session.call(joining.JOIN_TOKEN_REVOKE, id=id_)
         session.show({"ID": id_}, f"Revoked the join token {id_}", as_json=as_json)
     else:
-        role, ttl_s = role or "node", 3600.0 if ttl_s is None else ttl_s
+        role = role or "node"
+        if ttl_s is None:
+            ttl_s = 3600.0
         made = session.call(
             joining.JOIN_TOKEN_CREATE,
             role=role,
@@ -99,26 +102,6 @@ def token(
                 f"Run this as root on the new {role} within {span(ttl_s)} (token {made.join_token.id}):"
             )
         session.show(made, f"encamp cluster join {made.text}", as_json=as_json)
-
-
-def _token_list(tokens: Sequence[JoinToken]) -> Report:
-    rows: list[list[Cell]] = [
-        [
-            each.id,
-            f"{each.role}, ingress" if each.ingress else each.role,
-            each.node_pool,
-            f"{each.uses} of {each.max_uses}" if each.max_uses else str(each.uses),
-            iso(each.expires_ns),
-            each.status(time.time_ns()),
-            clean(each.created_by),
-        ]
-        for each in tokens
-    ]
-    return (
-        table(["ID", "Role", "Pool", "Uses", "Expires", "Status", "Created By"], rows)
-        if rows
-        else ["No join tokens"]
-    )
 
 
 def _ns(seconds: float) -> int:
@@ -166,14 +149,14 @@ def invite(
         session.call(acl.POLICY_GET, name=policy)
     if session.namespace:
         session.call(NAMESPACE_GET, name=session.namespace)
-    agent, tls = session.call(AGENT_SELF), session.settings.tls
+    agent = session.call(AGENT_SELF)
+    tls = session.settings.tls
     if agent.config["tls"].get("auto"):
-        ca, server_name = _root(session), https.SERVER_NAME
+        ca = _root(session)
+        server_name = https.SERVER_NAME
     else:
-        ca, server_name = (
-            Path(tls["ca-cert"]).read_text() if "ca-cert" in tls else "",
-            tls.get("tls-server-name", ""),
-        )
+        ca = Path(tls["ca-cert"]).read_text() if "ca-cert" in tls else ""
+        server_name = tls.get("tls-server-name", "")
     if not urls:
         own = next(iter(session.call(AGENT_HEALTH).api_urls), "")
         is_hidden = is_loopback(urlsplit(own).hostname or "") and not is_loopback(agent.config["bind_addr"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
 from functools import partial
 from typing import Any
 
@@ -14,7 +14,8 @@ from daemon.cli import resources, spec_file
 from daemon.cli.framework import command, json_option
 from daemon.cli.registry import Entry
 from daemon.cli.session import Session
-from daemon.cli.text import Report, field_text, pairs, table
+from daemon.cli.text import Report, field_text, pairs
+from daemon.cli.views.listing import listing_of
 from daemon.cli.with_session import with_session
 
 
@@ -41,13 +42,8 @@ def apply(entry: Entry) -> click.Command:
 def list_(entry: Entry) -> click.Command:
     """`encamp KIND list`."""
     resource = _resource(entry)
-    fields = (resource.key, *resource.columns)
-
-    def view(rows: Sequence[Any]) -> Report:
-        cells = [[field_text(row, field) for field in fields] for row in rows]
-        return table([*map(label_of, fields)], cells) if rows else [f"No {resource.plural}"]
-
-    return resources.list_command(resource, view, entry.help)
+    listing = listing_of(resource)
+    return resources.list_command(resource, lambda rows: listing.report(rows, time.time_ns()), entry.help)
 
 
 def status(entry: Entry) -> click.Command:

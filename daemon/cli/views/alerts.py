@@ -4,54 +4,106 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from daemon.api.alerts import ALERT_LIST, NOTIFIER_LIST
 from daemon.cli.text import Cell, Report, Styled, age, clean, iso, section, span, table
+from daemon.cli.views.listing import Field, Listing
 from daemon.model.alert import KINDS, Alert, NotifierStatus, Silence
 
 _DETAILS_MAX = 20
-STYLES = {"critical": "red", "warning": "yellow", "silenced": "dim"}
+_STYLES = {"critical": "red", "warning": "yellow", "silenced": "dim"}
 
 
 def severity(alert: Alert) -> str:
-    """One of STYLES."""
-    return "silenced" if alert.silenced_until_ns else "critical" if alert.critical else "warning"
+    if alert.silenced_until_ns:
+        return "silenced"
+    return "critical" if alert.critical else "warning"
 
 
-def alerts(found: Sequence[Alert], silences: Sequence[Silence], now_ns: int) -> Report:
+def _status(alert: Alert, now_ns: int) -> Cell:
+    word = severity(alert)
+    return Styled(word, _STYLES[word])
+
+
+def _since(alert: Alert, now_ns: int) -> str:
+    return age(alert.since_ns, now_ns) or "-"
+
+
+def _identify(alert: Alert) -> dict[str, str]:
+    return {
+        "id": alert.id,
+        "job": alert.job_id,
+        "namespace": alert.namespace,
+        "node": alert.node_id,
+        "text": "\n".join(map(clean, (alert.summary, *alert.details))),
+    }
+
+
+ALERTS: Listing[Alert] = Listing(
+    name="alerts",
+    plural="alerts",
+    operation=ALERT_LIST,
+    fields=(
+        Field("ID", lambda alert, now_ns: clean(alert.id), width=36, rank=1),
+        Field("Status", _status, width=8),
+        Field("Since", _since, width=9, sort_key=lambda alert: alert.since_ns),
+        Field("Summary", lambda alert, now_ns: clean(alert.summary), width=40, grows=True),
+    ),
+    identify=_identify,
+)
+
+
+def alerts(current: Sequence[Alert], silences: Sequence[Silence], now_ns: int) -> Report:
     """The alerts, then the silences."""
-    rows: list[list[Cell]] = [
-        [
-            clean(each.id),
-            Styled(severity(each), STYLES[severity(each)]),
-            age(each.since_ns, now_ns) or "-",
-            clean(each.summary),
-        ]
-        for each in found
-    ]
-    report: Report = table(["ID", "Status", "Since", "Summary"], rows) if rows else ["No alerts"]
-    details = [clean(f"{each.id}: {line}") for each in found for line in each.details]
+    report = ALERTS.report(current, now_ns)
+    details = [clean(f"{alert.id}: {line}") for alert in current for line in alert.details]
     report += section("Details", details[:_DETAILS_MAX])
-    if any(each.job_id for each in found):
+    if any(alert.job_id for alert in current):
         report += ["", "`encamp job why JOB` explains the alerts of a job."]
-    if rows := [
-        [clean(each.key), iso(each.until_ns), clean(each.author), clean(each.comment)] for each in silences
-    ]:
+    if silences:
+        rows = [[silence.key, iso(silence.until_ns), silence.author, silence.comment] for silence in silences]
         report += section("Silences", table(["Pattern", "Until", "By", "Comment"], rows))
     return report
 
 
-def notifiers(found: Sequence[NotifierStatus], now_ns: int) -> Report:
-    """One row for each."""
-    rows: list[list[Cell]] = [
-        [
-            each.name,
-            "all" if set(each.events) >= set(KINDS) else ",".join(each.events),
-            ",".join(each.namespaces) or "all",
-            span(each.after_ns / 1e9),
-            f"{each.queued} ({each.dropped} dropped)" if each.dropped else str(each.queued),
-            age(each.delivered_ns, now_ns) or "never",
-            Styled(f"failing: {clean(each.problem)}", "red") if each.problem else Styled("ok", "green"),
-        ]
-        for each in found
-    ]
-    header = ["Name", "Events", "Namespaces", "After", "Queued", "Last Message", "Status"]
-    return table(header, rows) if rows else ["No notifiers; `encamp help alerts` shows how to add one"]
+def _events(notifier: NotifierStatus, now_ns: int) -> str:
+    return "all" if set(notifier.events) >= set(KINDS) else ",".join(notifier.events)
+
+
+def _delay(notifier: NotifierStatus, now_ns: int) -> str:
+    return span(notifier.after_ns / 1e9)
+
+
+def _queued(notifier: NotifierStatus, now_ns: int) -> str:
+    if notifier.dropped:
+        return f"{notifier.queued} ({notifier.dropped} dropped)"
+    return str(notifier.queued)
+
+
+def _last_message(notifier: NotifierStatus, now_ns: int) -> str:
+    return age(notifier.delivered_ns, now_ns) or "never"
+
+
+def _delivery(notifier: NotifierStatus, now_ns: int) -> Cell:
+    if notifier.problem:
+        return Styled(f"failing: {clean(notifier.problem)}", "red")
+    return Styled("ok", "green")
+
+
+NOTIFIERS: Listing[NotifierStatus] = Listing(
+    name="notifiers",
+    plural="notifiers",
+    operation=NOTIFIER_LIST,
+    fields=(
+        Field("Name", lambda notifier, now_ns: notifier.name, width=16),
+        Field("Events", _events, width=16, rank=1),
+        Field(
+            "Namespaces", lambda notifier, now_ns: ",".join(notifier.namespaces) or "all", width=16, rank=2
+        ),
+        Field("After", _delay, width=6, rank=2, sort_key=lambda notifier: notifier.after_ns),
+        Field("Queued", _queued, width=8, sort_key=lambda notifier: notifier.queued),
+        Field("Last Message", _last_message, width=12, sort_key=lambda notifier: notifier.delivered_ns),
+        Field("Status", _delivery, width=20, grows=True),
+    ),
+    identify=lambda notifier: {"id": notifier.name},
+    empty="No notifiers; `encamp help alerts` shows how to add one",
+)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from daemon.api.ingress import IngressStatusResponse, RouteStatus, RouteUsageResponse
+from daemon.api.ingress import ROUTE_LIST, IngressStatusResponse, RouteStatus, RouteUsageResponse
 from daemon.cli.chart import Value, chart
 from daemon.cli.text import (
     Cell,
@@ -22,68 +22,80 @@ from daemon.cli.text import (
     table,
     title,
 )
+from daemon.cli.views.listing import Field, Listing
 from daemon.cli.views.usage import missing
 from daemon.model.base import NS_PER_S
 from daemon.model.usage import Window
 
-_COLUMNS = ("URL", "Job", "Status", "Instances", "Requests/s", "Certificate", "Errors")
-_NO_ROUTES = "No job has a route; see `encamp help https`"
 
-
-def _job(found: RouteStatus) -> str:
-    if not found.job_id:
+def _job(route: RouteStatus, now_ns: int) -> str:
+    if not route.job_id:
         return "(web UI)"
-    return found.job_id if found.namespace == "default" else f"{found.job_id}@{found.namespace}"
+    return route.job_id if route.namespace == "default" else f"{route.job_id}@{route.namespace}"
 
 
-def certificate(found: RouteStatus, now_ns: int) -> str:
-    if found.certificate is None or not found.certificate.source:
+def _instances(route: RouteStatus, now_ns: int) -> str:
+    return "redirect" if route.redirect_to else str(route.instances)
+
+
+def _requests(route: RouteStatus, now_ns: int) -> str:
+    return f"{route.requests_per_second:g}"
+
+
+def _errors(route: RouteStatus, now_ns: int) -> str:
+    return f"{route.error_percent:g}%"
+
+
+def _certificate(route: RouteStatus, now_ns: int) -> str:
+    if route.certificate is None or not route.certificate.source:
         return "none"
-    left_s = found.certificate.expires - now_ns // NS_PER_S
-    return f"{found.certificate.source}, " + (f"{span(left_s)} left" if left_s > 0 else "expired")
+    left_s = route.certificate.expires - now_ns // NS_PER_S
+    validity = f"{span(left_s)} left" if left_s > 0 else "expired"
+    return f"{route.certificate.source}, {validity}"
 
 
-def _cells(found: RouteStatus, now_ns: int) -> list[Cell]:
-    instances = "redirect" if found.redirect_to else str(found.instances)
+ROUTES: Listing[RouteStatus] = Listing(
+    name="routes",
+    plural="routes",
+    operation=ROUTE_LIST,
+    fields=(
+        Field("URL", lambda route, now_ns: route.url, width=26, grows=True),
+        Field("Job", _job, width=16),
+        Field("Status", lambda route, now_ns: status(route.status), width=12),
+        Field("Instances", _instances, width=9, rank=1, sort_key=lambda route: route.instances),
+        Field("Requests/s", _requests, width=10, sort_key=lambda route: route.requests_per_second),
+        Field("Certificate", _certificate, width=24, rank=1),
+        Field("Errors", _errors, width=6, sort_key=lambda route: route.error_percent),
+    ),
+    identify=lambda route: {"id": route.id, "url": route.url, "namespace": route.namespace},
+    empty="No job has a route; see `encamp help https`",
+)
+
+
+def routes(listed: Sequence[RouteStatus], now_ns: int) -> Report:
+    report = ROUTES.report(listed, now_ns)
+    if any(route.problems for route in listed):
+        report += ["", "`encamp route status HOST` explains the problems."]
+    return report
+
+
+def route(shown: RouteStatus, now_ns: int) -> Report:
+    facts = [(field.title, field.cell(shown, now_ns)) for field in ROUTES.fields]
+    if shown.certificate and shown.certificate.next_attempt:
+        label = "Next Attempt" if shown.certificate.problem else "Renewal"
+        facts.append((label, iso(shown.certificate.next_attempt * NS_PER_S)))
+    optional = {
+        "Service": shown.service,
+        "Redirects To": shown.redirect_to,
+        "Allow": ", ".join(shown.route.allow),
+        "Sticky": shown.route.sticky,
+        "Basic Auth": shown.route.basic_auth,
+    }
+    facts += [(label, value) for label, value in optional.items() if value]
     return [
-        found.url,
-        _job(found),
-        status(found.status),
-        instances,
-        f"{found.requests_per_second:g}",
-        certificate(found, now_ns),
-        f"{found.error_percent:g}%",
-    ]
-
-
-def routes(found: Sequence[RouteStatus], now_ns: int) -> Report:
-    if not found:
-        return [_NO_ROUTES]
-    hint = (
-        ["", "`encamp route status HOST` explains the problems."]
-        if any(each.problems for each in found)
-        else []
-    )
-    return [*table(_COLUMNS, [_cells(each, now_ns) for each in found]), *hint]
-
-
-def route(found: RouteStatus, now_ns: int) -> Report:
-    at_ns = found.certificate.next_attempt * NS_PER_S if found.certificate else 0
-    more = [
-        (
-            "Next Attempt" if found.certificate and found.certificate.problem else "Renewal",
-            iso(at_ns) if at_ns else "",
-        ),
-        ("Service", found.service),
-        ("Redirects To", found.redirect_to),
-        ("Allow", ", ".join(found.route.allow)),
-        ("Sticky", found.route.sticky),
-        ("Basic Auth", found.route.basic_auth),
-    ]
-    return [
-        *pairs([*zip(_COLUMNS, _cells(found, now_ns), strict=True), *(each for each in more if each[1])]),
-        *section("Problems", list(map(clean, found.problems))),
-        *section("Recent Errors", list(map(clean, found.errors))),
+        *pairs(facts),
+        *section("Problems", list(map(clean, shown.problems))),
+        *section("Recent Errors", list(map(clean, shown.errors))),
     ]
 
 
@@ -110,7 +122,9 @@ def usage(found: RouteUsageResponse, width: int) -> Report:
 def ingress(found: IngressStatusResponse) -> Report:
     rows: list[list[Cell]] = [
         [
-            *(short(each.id), each.name, each.address),
+            short(each.id),
+            each.name,
+            each.address,
             f"{each.http_port}, {each.https_port}" if each.http_port else "",
             each.problem or status("ready" if each.current else "pending"),
         ]

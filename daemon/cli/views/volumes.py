@@ -57,7 +57,8 @@ def whole(found: VolumeResponse, now_ns: int, *, verbose: bool) -> Report:
         items.append(("Reason", volume.state_description))
     items += [("Capacity", size(volume.capacity_bytes)), ("Host Path", volume.host_path)]
     items += [("Capability", ", ".join(each)) for each in volume.capabilities]
-    lines = pairs([*items, *(each for each in _data(found, now_ns) if each[1])])
+    items += [(label, text) for label, text in _data(found, now_ns) if text]
+    lines = pairs(items)
     lines += section("Allocations", alloc_table(found.allocations, now_ns, verbose=verbose, by_node=True))
     if found.claims:
         rows = [(each.job_id, each.task_group, short(each.alloc_id, verbose)) for each in found.claims]
@@ -67,16 +68,19 @@ def whole(found: VolumeResponse, now_ns: int, *, verbose: bool) -> Report:
 
 def amount(found: VolumeResponse) -> str:
     """How far the current step is; "" if that is unknown."""
-    done, total = found.done_bytes, found.total_bytes
-    return (
-        f"{size(done)} of {size(total)} ({100 * done // total}%)"
-        if 0 < done <= total
-        else size(done) * (done > 0)
-    )
+    done = found.done_bytes
+    total = found.total_bytes
+    if done <= 0:
+        return ""
+    if done > total:
+        return size(done)
+    return f"{size(done)} of {size(total)} ({100 * done // total}%)"
 
 
 def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
-    volume, row = found.volume, found.repository
+    """Labels and texts about the volume's data, backups and operation. Empty texts are not shown."""
+    volume = found.volume
+    row = found.repository
     yield "Data Of", ", ".join(found.bound_jobs)
     yield "Warning", weak_identity(volume)
     if volume.state == UNFILLED:

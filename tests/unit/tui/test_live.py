@@ -12,6 +12,7 @@ from textual.widgets import TextArea
 from daemon.api import catalog as api
 from daemon.api.views import KnownServer
 from daemon.cli.settings import Settings
+from daemon.model.alert import Notifier
 from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
@@ -82,6 +83,16 @@ async def test_an_alert_is_silenced_and_leads_to_its_job(kit):
         await live.shows("silence the alert")
         await live.press("escape", "enter")
         await live.shows("Submit Date")
+
+
+async def test_the_notifiers_have_a_page_without_their_secrets(kit):
+    notifier = Notifier(name="on-call", url="http://127.0.0.1:9/hunter2", events=("node",))
+    await kit.call(api.NOTIFIER_PUT, api.NotifierPutRequest(notifier=notifier))
+    async with watching(kit) as live:
+        await live.shows("leader first")
+        await live.press("colon", *"notifiers", "enter")
+        await live.shows("on-call", "Last Message", "never")
+        assert "hunter2" not in live.app.export_screenshot()
 
 
 async def test_a_job_is_watched_explained_and_stopped(kit):
