@@ -97,7 +97,9 @@ class Silence(Wire, frozen=True, kw_only=True):
         """What it selects, as people read it. No pattern begins like a selector."""
         selectors = {"namespace": self.namespace, "job": self.job_id, "node": self.node}
         words = [f"{name}={shlex.quote(value)}" for name, value in selectors.items() if value]
-        return " ".join(words if words and self.pattern == "*" else [*words, self.pattern])
+        if self.pattern != "*" or not words:
+            words.append(self.pattern)
+        return " ".join(words)
 
     def is_for_namespace(self, name: str) -> bool:
         """Whether it selects the namespace, or its pattern has the name where ids have their namespace."""
@@ -167,8 +169,8 @@ class Notifier(Wire, frozen=True, kw_only=True):
         return {name: value for name in SECRET_FIELDS if (value := getattr(self, name))}
 
     def wants(self, alert: Alert) -> bool:
-        """Its own failure is left to the other notifiers."""
-        is_in_scope = not (self.namespaces and alert.namespace) or alert.namespace in self.namespaces
+        """Whether it sends this alert. Its own failure is left to the other notifiers."""
+        is_in_scope = not self.namespaces or not alert.namespace or alert.namespace in self.namespaces
         is_selected = alert.kind in self.events or (alert.is_about_volume and VOLUME_EVENTS in self.events)
         return is_in_scope and is_selected and alert.id != f"cluster/notifier/{self.name}"
 

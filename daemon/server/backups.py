@@ -68,7 +68,8 @@ class Backups:
                 continue
             try:
                 await self.write()
-                written, self.problem = keys_index, ""
+                written = keys_index
+                self.problem = ""
             except OSError as error:
                 self.problem = f"cannot write a backup to {self._directory}: {error}"
                 log.error("%s", self.problem)

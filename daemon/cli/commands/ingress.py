@@ -12,7 +12,7 @@ from daemon.api import ingress as api
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.text import Report, clean
 from daemon.cli.views import ingress as views
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput, NotFound
@@ -30,7 +30,9 @@ def _routes(session: Session, name: str = "") -> list[api.RouteStatus]:
     host = address.partition(":")[0]
     found = list(session.call(api.ROUTE_LIST, host=host, namespace=session.settings.namespace or "*").routes)
     if slash:
-        found = [each for each in found if f"{host}/{path}/".startswith(f"{each.id}/")][-1:]
+        # routes are sorted, so the last match has the longest path
+        matching = [route for route in found if f"{host}/{path}/".startswith(f"{route.id}/")]
+        found = matching[-1:]
     if name and not found:
         raise NotFound(f"no running job that you may read has a route for {name!r}; see `encamp route list`")
     return found
@@ -50,12 +52,13 @@ def list_(session: Session, as_json: bool) -> None:
 @with_session
 def route_status(session: Session, host: str, as_json: bool) -> None:
     """Show the routes of a host name or URL, with their certificate, and why they do not work."""
-    found = _routes(session, host)
-    session.show(
-        found,
-        [line for each in found for line in ("", *views.route(each, time.time_ns()))][1:],
-        as_json=as_json,
-    )
+    routes = _routes(session, host)
+    report: Report = []
+    for route in routes:
+        if report:
+            report.append("")
+        report += views.route(route, time.time_ns())
+    session.show(routes, report, as_json=as_json)
 
 
 @command("usage", example="encamp route usage -since 2h shop.example.com/api")
@@ -152,7 +155,8 @@ def acme(
         return
     # a change of the address must not move a private cluster to a public authority
     known = session.call(api.INGRESS_STATUS).acme or AcmeSettings(directory=_LETS_ENCRYPT)
-    known = AcmeSettings(directory=directory) if directory and directory != known.directory else known
+    if directory and directory != known.directory:
+        known = AcmeSettings(directory=directory)
     ca = directory_ca.read(1 << 20) if directory_ca else known.ca
     settings = AcmeSettings(
         email=email, directory=known.directory, ca=ca, resolver=resolver, skip_check=skip_check

@@ -196,7 +196,7 @@ def _of_job(session: Session, job: str) -> list[DynamicVolume]:
 
 
 def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[DynamicVolume]:
-    """Raises: InvalidInput."""
+    """The volumes that -exclude leaves. Raises: InvalidInput."""
     names = {volume.name for volume in volumes}
     if not set(excluded) < names:
         raise InvalidInput(
@@ -206,7 +206,7 @@ def _without(volumes: list[DynamicVolume], excluded: Sequence[str]) -> list[Dyna
 
 
 def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) -> None:
-    """Raises: Conflict."""
+    """Raises Conflict, if the job's volumes are backed up together with those of another job."""
     linked = {name for each in own for name in session.call(VOLUME_GET, id=each.id).backed_up_with}
     if others := sorted(linked - {each.name for each in own}):
         raise Conflict(
@@ -216,13 +216,14 @@ def _require_unlinked(session: Session, job: str, own: Sequence[DynamicVolume]) 
 
 
 def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str) -> list[DynamicVolume]:
-    """A snapshot belongs to one replica."""
+    """The volumes of the one replica that a snapshot belongs to; all volumes if none has it."""
     rows = (each for page in session.pages(REPOSITORY_LIST) for each in page.repositories)
     names = {each.volume_name for each in rows if snapshot[:8] in each.snapshots}
     return [each for each in volumes if each.name in names] or volumes
 
 
 def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list[DynamicVolume]:
+    """One volume of each set that is backed up together, preferably one with `stop_tasks`."""
     firsts = []
     covered: set[tuple[str, str, str]] = set()
     for volume in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
@@ -241,7 +242,7 @@ def _in_turn(
     detach: bool,
     failures: Sequence[str] = (),
 ) -> None:
-    """One failure does not keep the others from their turn. `failures`: those that are known already."""
+    """Begin and follow an operation on each volume, even after a failure. `failures`: those known already."""
     failures = list(failures)
     for volume in volumes:
         try:
@@ -254,7 +255,7 @@ def _in_turn(
 
 
 def _await_verdicts(session: Session, namespace: str) -> None:
-    """The nodes of a restored state count as ready until their heartbeats are overdue."""
+    """Wait until each volume's node is known to be up or down. In a restored state, all count as ready at first."""
     until_s = time.monotonic() + _UNHEARD_S
     with session.console.patience("the silent nodes to return, or to be marked as down"):
         while any(each.is_unheard for each in _summaries(session, namespace)):

@@ -195,10 +195,10 @@ def put_host_volume(
         session.console.progress(
             [f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.']
         )
-        if volume.backup and (
-            why := session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
-        ):
-            session.console.warn(f'volume "{volume.name}": {clean(why)}')
+        if volume.backup:
+            problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
+            if problem:
+                session.console.warn(f'volume "{volume.name}": {clean(problem)}')
         return
     if is_new:
         # a record of what was never made would keep the name from the next try
@@ -221,26 +221,33 @@ def list_(session: Session, node: str, kind: str | None, verbose: bool, as_json:
 
 
 def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json: bool) -> None:
-    hosts, others, console = [], [], session.console
-    with suppress(*(() if kind else _NO_CSI)):
-        if kind != "host":
-            others = [row for page in session.pages(CSI_LIST, node_id=node) for row in page.volumes]
-    with suppress(*((PermissionDenied,) if others else ())):
-        if kind != "csi":
-            hosts = [
-                row
-                for page in session.pages(VOLUME_LIST)
-                for row in page.volumes
-                if row.node_id.startswith(node)
-            ]
+    """Without -type, a type that the caller cannot list is left out."""
+    csi_volumes = []
+    if kind != "host":
+        try:
+            csi_volumes = [row for page in session.pages(CSI_LIST, node_id=node) for row in page.volumes]
+        except _NO_CSI:
+            if kind == "csi":
+                raise
+    host_volumes = []
+    if kind != "csi":
+        try:
+            rows = (row for page in session.pages(VOLUME_LIST) for row in page.volumes)
+            host_volumes = [row for row in rows if row.node_id.startswith(node)]
+        except PermissionDenied:
+            if not csi_volumes:
+                raise
     if as_json:
-        console.json([*map(view.plain, hosts), *map(csi_view.plain, others)])
+        session.console.json([*map(view.plain, host_volumes), *map(csi_view.plain, csi_volumes)])
         return
-    lines, more = (
-        view.volumes(hosts, verbose=verbose),
-        csi_view.volumes(others),
-    )
-    console.lines([*lines, "", *more] if hosts and others else more if others or kind == "csi" else lines)
+    host_table = view.volumes(host_volumes, verbose=verbose)
+    csi_table = csi_view.volumes(csi_volumes)
+    if host_volumes and csi_volumes:
+        session.console.lines([*host_table, "", *csi_table])
+    elif csi_volumes or kind == "csi":
+        session.console.lines(csi_table)
+    else:
+        session.console.lines(host_table)
 
 
 def _csi_volume(session: Session, name: str, kind: str | None) -> CSIVolumeResponse | None:

@@ -78,12 +78,15 @@ class GroupVolumes:
 
     def _of_whole(self, group: TaskGroup) -> list[Binding]:
         """The bindings that apply to all allocations of the group."""
-        is_one = self._bindings and (self.job.colocate or group.count == 1)
-        found = (each for same in self._bound_indexes(group).values() for each in same) if is_one else ()
+        if not self._bindings or not (self.job.colocate or group.count == 1):
+            return []
+        found = (each for same in self._bound_indexes(group).values() for each in same)
         return list({(each.volume, each.node_id): each for each in found}.values())
 
     def _at(self, binding: Binding) -> Check:
-        mask, row = np.zeros(self.fleet.length, dtype=np.bool_), self.fleet.row_of.get(binding.node_id, -1)
+        """The check that only the node of a binding passes."""
+        mask = np.zeros(self.fleet.length, dtype=np.bool_)
+        row = self.fleet.row_of.get(binding.node_id, -1)
         if row >= 0:
             mask[row] = True
         node = f'node "{self.fleet.names[row]}"' if row >= 0 else "a node that is gone"
@@ -109,7 +112,8 @@ class GroupVolumes:
         is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         for request in group.volumes.values():
             if request.type == "csi":
-                found.extend(self._fallback(group, request, 0) if is_system else ())
+                if is_system:
+                    found.extend(self._fallback(group, request, 0))
             elif request.per_alloc:
                 found.append(self._any_of(request, group.count))
             else:
@@ -120,7 +124,9 @@ class GroupVolumes:
 
     def own(self, group: TaskGroup, index: int, previous: Allocation | None) -> list[Check]:
         """The additional checks for the allocation with that number, which replaces `previous`."""
-        found = [*map(self._at, () if self._of_whole(group) else self._bound_indexes(group).get(index, ()))]
+        found = []
+        if not self._of_whole(group):
+            found = [self._at(binding) for binding in self._bound_indexes(group).get(index, ())]
         for request in group.volumes.values():
             source = source_of(request, index)
             if request.type == "csi":
@@ -189,6 +195,7 @@ class GroupVolumes:
         return mask
 
     def _unready(self, source: str) -> list[Check]:
+        """The checks that exclude the nodes whose dynamic volume of this name is not ready."""
         found = []
         for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
             # the system scheduler stops what runs on an infeasible node, but that is for the operation to decide
@@ -211,7 +218,9 @@ class GroupVolumes:
         return Check("volume", f'missing host volume "{source}[n]"', mask, f"{source}[n]")
 
     def _checks(self, group: TaskGroup, request: VolumeRequest, source: str) -> list[Check]:
-        static, dynamic = self._static(source), self._rows(source) & ~self._static(source)
+        """The checks that a node has the volume `source`, and that the request may use it."""
+        static = self._static(source)
+        dynamic = self._rows(source) & ~static
         checks = [Check("volume", f'missing host volume "{source}"', static | dynamic, source)]
         if existing := self._named.get(source):
             row = self.fleet.row_of.get(existing[0].node_id, -1)

@@ -96,6 +96,7 @@ class Keyring:
     def all(self) -> list[EnrolledKey]:
         """All keys of nodes and operators: enrolled ones, and those that come with the cluster key."""
         found = {key.id: key for key in self._state.keys.all()}
-        for key in self._secrets.operators if self._secrets is not None else ():
+        operators = self._secrets.operators if self._secrets is not None else ()
+        for key in operators:
             found.setdefault(key, EnrolledKey(id=key, role=KeyRole.OPERATOR, name="operator keygen"))
         return sorted(found.values(), key=lambda key: key.id)

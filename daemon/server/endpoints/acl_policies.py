@@ -51,7 +51,8 @@ class PolicyEndpoints(ResourceEndpoints):
         from daemon.jobspec.policy_file import read_policy
 
         self._context.need_acls()
-        policy, attached = request.policy, request.policy.job_acl
+        policy = request.policy
+        attached = request.policy.job_acl
         check_name("policy", policy.name)
         check_text("description", policy.description)
         if attached is not None:
@@ -78,10 +79,14 @@ class PolicyEndpoints(ResourceEndpoints):
                 refuse(asked, why, capability=capability)
             kind = KIND_OF.get(capability, "")
             namespace = namespace_of(request.namespace)
-            name = {
-                "namespace": namespace,
-                "variables": variable_name(namespace, request.name.strip("/")),
-            }.get(kind, request.name if kind and KINDS[kind].is_named else "")
+            if kind == "namespace":
+                name = namespace
+            elif kind == "variables":
+                name = variable_name(namespace, request.name.strip("/"))
+            elif kind and KINDS[kind].is_named:
+                name = request.name
+            else:
+                name = ""
             verdicts.append(
                 api.Verdict(
                     operation=asked,
@@ -120,13 +125,14 @@ class RoleEndpoints(ResourceEndpoints):
 
     async def put(self, request: api.RolePutRequest, call: Call) -> api.RoleResponse:
         """Create or replace a role. A policy that it lists already may have been deleted since."""
-        role, stored = request.role, self._context.state.acl.roles.get(request.role.id)
+        role = request.role
+        stored = self._context.state.acl.roles.get(request.role.id)
         listed = {link.name for link in stored.policies} if stored is not None else set()
         policies = PolicyEndpoints(self._context)
-        names = dict.fromkeys(
-            link.name if link.name in listed else policies.find(link.name, call).name
-            for link in role.policies
-        )
+        names = dict.fromkeys(link.name for link in role.policies)
+        for name in names:
+            if name not in listed:
+                policies.find(name, call)  # raises NotFound
         check_name("role", role.name)
         check_text("description", role.description)
         if not names:

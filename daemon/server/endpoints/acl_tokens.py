@@ -89,7 +89,9 @@ class TokenEndpoints(ResourceEndpoints):
         self._context.need_acls()
         token = self._checked(request.acl_token)
         stored = self._context.state.acl.tokens.get(token.accessor_id)
-        if stored is None and bool(token.accessor_id) == bool(token.secret_id):
+        is_new = not token.accessor_id and not token.secret_id
+        is_imported = stored is None and bool(token.accessor_id and token.secret_id)
+        if is_new or is_imported:
             if token.secret_id and token.type == MANAGEMENT:
                 raise InvalidInput(
                     "only a client token can be imported with its ids", reason="management_upload"
@@ -145,7 +147,8 @@ class TokenEndpoints(ResourceEndpoints):
         if token.type != MANAGEMENT and not (token.policies or token.roles):
             # programs match on "missing policies"
             raise InvalidInput("the client token is missing policies or roles; give it at least one")
-        acl, roles = self._context.state.acl, {}
+        acl = self._context.state.acl
+        roles = {}
         for link in token.roles:
             role = acl.roles.get(link.id) if link.id else acl.role_named(link.name)
             if role is None:
@@ -157,14 +160,13 @@ class TokenEndpoints(ResourceEndpoints):
         return replace(token, policies=policies, roles=tuple(roles.values()))
 
     def _expiry(self, request: api.TokenPutRequest) -> int:
-        now_ns, at_ns = self._context.clock.wall_ns(), request.acl_token.expiration_time_ns
+        now_ns = self._context.clock.wall_ns()
+        at_ns = request.acl_token.expiration_time_ns
         if not at_ns and not request.expiration_ttl_ns:
             return 0
-        ttl_ns, acl = request.expiration_ttl_ns or at_ns - now_ns, self._config.acl
-        low, high = (
-            round(each * NS_PER_S)
-            for each in (acl.token_min_expiration_ttl_s, acl.token_max_expiration_ttl_s)
-        )
+        ttl_ns = request.expiration_ttl_ns or at_ns - now_ns
+        low = round(self._config.acl.token_min_expiration_ttl_s * NS_PER_S)
+        high = round(self._config.acl.token_max_expiration_ttl_s * NS_PER_S)
         if not low <= ttl_ns <= high:
             raise InvalidInput(
                 f"a token must expire after {format_duration(low)} to {format_duration(high)}, or never; the servers' "
@@ -219,10 +221,13 @@ class OneTimeEndpoints:
         context.need_acls()
         if call.bearer is None or call.bearer.kind != "token":
             refuse(call.operation.name, "the request has no ACL token")
-        accessor_id, secret = call.bearer.id, context.ids.new()
-        self._secrets.pop(self._latest.pop(accessor_id, b""), None)
+        accessor_id = call.bearer.id
+        secret = context.ids.new()
+        if accessor_id in self._latest:
+            self._forget(accessor_id)
         if len(self._latest) >= SECRETS_MAX:
-            self._secrets.pop(self._latest.pop(next(iter(self._latest))), None)
+            oldest = next(iter(self._latest))
+            self._forget(oldest)
         self._latest[accessor_id] = hash_of(secret)
         self._secrets[hash_of(secret)] = accessor_id, context.clock.mono_s() + LIFETIME_S
         return api.OneTimeResponse(
@@ -231,6 +236,10 @@ class OneTimeEndpoints:
             accessor_id=accessor_id,
             expires_ns=context.clock.wall_ns() + LIFETIME_S * NS_PER_S,
         )
+
+    def _forget(self, accessor_id: str) -> None:
+        secret_hash = self._latest.pop(accessor_id)
+        self._secrets.pop(secret_hash, None)
 
     @handles(api.ONE_TIME_EXCHANGE)
     async def exchange(self, request: api.OneTimeRequest, call: Call) -> api.TokenResponse:

@@ -56,14 +56,15 @@ class AlertEndpoints(ResourceEndpoints):
     async def alerts(self, request: api.Query, call: Call) -> api.AlertListResponse:
         """The conditions of the objects that the caller may read."""
         check_namespace(self._context.state, request, call)
-        is_listed, has = listed(request, call), call.rights.has
+        is_listed = listed(request, call)
+        has = call.rights.has
 
         def may_see(alert: Alert) -> bool:
             if not alert.namespace:
                 return has("node:read" if alert.kind == "node" else "operator:read")
-            return is_listed(alert.namespace) and (
-                not alert.is_about_volume or has("host-volume-read", alert.namespace)
-            )
+            if alert.is_about_volume and not has("host-volume-read", alert.namespace):
+                return False
+            return is_listed(alert.namespace)
 
         current = await self._leader().alerts.current()
         found = (each for each in current if may_see(each) and each.id.startswith(request.prefix))
@@ -87,7 +88,8 @@ class AlertEndpoints(ResourceEndpoints):
     @handles(api.ALERT_DISMISS)
     async def dismiss(self, request: api.DismissRequest, call: Call) -> api.Empty:
         """End the alerts of lost nodes."""
-        now_ns, wanted = self._context.clock.now_ns(), request.node[:512]
+        now_ns = self._context.clock.now_ns()
+        wanted = request.node[:512]
         ids = sorted(
             row.id
             for row in lost_nodes(self._context.state, now_ns)
@@ -122,7 +124,8 @@ class AlertEndpoints(ResourceEndpoints):
 
     def _silence_of(self, request: api.SilenceRequest, call: Call) -> Silence:
         """Raises: InvalidInput, NotFound."""
-        context, pattern = self._context, request.pattern.rstrip("/")
+        context = self._context
+        pattern = request.pattern.rstrip("/")
         if pattern.partition("/")[0] not in (*KINDS, "*"):
             raise InvalidInput(
                 f"a pattern begins with {', '.join(KINDS)} or *, as in job/default/web; `encamp alerts` shows the ids"
@@ -156,14 +159,22 @@ class AlertEndpoints(ResourceEndpoints):
 
     def shown(self, row: StoredNotifier) -> NotifierStatus:
         """With the state of its queue."""
-        names = ("dropped", "delivered_ns", "problem", "create_index", "modify_index")
         return as_kind(
-            NotifierStatus, row.spec, queued=len(row.queue), **{each: getattr(row, each) for each in names}
+            NotifierStatus,
+            row.spec,
+            queued=len(row.queue),
+            dropped=row.dropped,
+            delivered_ns=row.delivered_ns,
+            problem=row.problem,
+            create_index=row.create_index,
+            modify_index=row.modify_index,
         )
 
     async def put(self, request: api.NotifierPutRequest, call: Call) -> api.Empty:
         """Check a notifier without sending anything, and store it."""
-        context, spec, deliveries = self._context, request.notifier, self._leader().deliveries
+        context = self._context
+        spec = request.notifier
+        deliveries = self._leader().deliveries
         check_notifier(spec)
         if VOLUME_EVENTS in spec.events and context.state.feature_level < OUTAGES_SINCE:
             raise Unavailable(
@@ -188,7 +199,8 @@ class AlertEndpoints(ResourceEndpoints):
     @handles(api.NOTIFIER_COMPARE)
     async def compare(self, request: api.NotifierCompareRequest, call: Call) -> api.NotifierCompareResponse:
         """For the plan of `encamp apply`."""
-        row, new = self.find(request.notifier.name, call), request.notifier.secrets
+        row = self.find(request.notifier.name, call)
+        new = request.notifier.secrets
         old = self._leader().deliveries.secrets(row) if row.secret else {}
         return api.NotifierCompareResponse(
             changed=tuple(each for each in SECRET_FIELDS if old.get(each) != new.get(each))
@@ -197,22 +209,21 @@ class AlertEndpoints(ResourceEndpoints):
     @handles(api.NOTIFIER_TEST)
     async def test(self, request: api.NameWrite, call: Call) -> api.Empty:
         """Send a message past the queue, and a heartbeat."""
-        row, deliveries, day_ns = (
-            self.find(request.name, call),
-            self._leader().deliveries,
-            self._context.clock.wall_ns(),
-        )
+        row = self.find(request.name, call)
+        deliveries = self._leader().deliveries
+        day_ns = self._context.clock.wall_ns()
         alert = Alert(id=TEST_ID, summary=f"a test of notifier {row.name}", status="event", event_ns=day_ns)
         message = Message(id=self._context.ids.new(), time_ns=day_ns, alerts=(alert,), counts={"event": 1})
-        for problem in filter(
-            None, await asyncio.gather(deliveries.deliver(row, message), deliveries.beat(row))
-        ):
+        message_problem, heartbeat_problem = await asyncio.gather(
+            deliveries.deliver(row, message), deliveries.beat(row)
+        )
+        if problem := message_problem or heartbeat_problem:
             raise Conflict(f"the test of notifier {row.name!r} failed: {problem}")
         return api.Empty(index=self._context.state.index)
 
 
 def _readable(alert: Alert, call: Call) -> Alert:
-    """The alert of a set of `apply` quotes a variable in its first detail."""
+    """Hide the first detail of an alert about `encamp apply`, if it quotes a variable that the caller may not read."""
     if alert.kind != "deployment" or alert.job_id:
         return alert
     path = alert.id.split("/", 2)[2]

@@ -38,7 +38,9 @@ class AllocEndpoints(Endpoints):
             chosen = (each for each in found if each.id.startswith(request.prefix))
             taken, token = page(chosen, lambda each: each.key, request, backwards=request.oldest_first)
             rows = in_list(state, filter(None, (each.make() for each in taken)))
-            versions = {(row.namespace, row.job_id, row.job_version) for row in rows if request.whole}
+            versions = set()
+            if request.whole:
+                versions = {(row.namespace, row.job_id, row.job_version) for row in rows}
             return api.AllocListResponse(
                 index=state.table_index("allocs"),
                 allocations=rows,
@@ -87,7 +89,7 @@ class AllocEndpoints(Endpoints):
                 "already stopping"
             )
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
-        is_known = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
+        can_record_user = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
         now_ns = self._context.clock.now_ns()
         by_policy = request.reschedule and job.type == JobType.BATCH
         transition = DesiredTransition(
@@ -95,7 +97,7 @@ class AllocEndpoints(Endpoints):
             reschedule=by_policy,
             migrate_disable_placement=by_policy and not has_attempt(job, alloc, now_ns),
             no_shutdown_delay=request.no_shutdown_delay,
-            by_user=is_known,
+            by_user=can_record_user,
         )
         changes = await self._context.propose(
             AllocTransition(time_ns=now_ns, transitions={alloc.id: transition}, evaluations=(evaluation,))

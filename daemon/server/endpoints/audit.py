@@ -35,7 +35,8 @@ class AuditEndpoints:
     @handles(api.AUDIT_READ)
     async def read(self, request: api.AuditRequest, call: Call) -> api.AuditResponse:
         """The lines of each server, or why they are missing."""
-        me, asked = self._me(), api.AuditRequest(count=request.count, after=request.after)
+        me = self._me()
+        asked = api.AuditRequest(count=request.count, after=request.after)
 
         async def of(server: ServerRecord) -> api.AuditLines:
             found: api.AuditLines

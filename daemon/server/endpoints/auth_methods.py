@@ -56,9 +56,11 @@ class AuthMethodEndpoints(ResourceEndpoints):
     async def put(self, request: api.AuthMethodPutRequest, call: Call) -> Any:
         """Create or replace an auth method. Raises: InvalidInput, with all mistakes in its configuration."""
         self._context.need_acls()
-        method, now_ns = request.auth_method, self._context.clock.wall_ns()
+        method = request.auth_method
+        now_ns = self._context.clock.wall_ns()
         await in_thread(_check_method, method, self._config)
-        before, config = self._context.state.acl.auth_methods.get(method.name), method.config
+        before = self._context.state.acl.auth_methods.get(method.name)
+        config = method.config
         if config.oidc_client_secret == REDACTED:
             if before is None or before.secret is None:
                 raise InvalidInput(
@@ -96,7 +98,8 @@ class BindingRuleEndpoints(ResourceEndpoints):
         """Create or replace a binding rule. The role or policy that it names need not exist yet."""
         from daemon.server.login.bindings import check_rule
 
-        rule, now_ns = request.binding_rule, self._context.clock.wall_ns()
+        rule = request.binding_rule
+        now_ns = self._context.clock.wall_ns()
         await in_thread(check_rule, rule, self._methods.find(rule.auth_method))
         before = self.find(rule.id, call) if rule.id else None
         rule = replace(
@@ -117,10 +120,8 @@ def _check_method(method: AuthMethod, acl: AclSettings) -> None:
     from daemon.server.login.verify import check_config
 
     check_name("auth method", method.name)
-    low, high = (
-        round(acl.token_min_expiration_ttl_s * NS_PER_S),
-        round(acl.token_max_expiration_ttl_s * NS_PER_S),
-    )
+    low = round(acl.token_min_expiration_ttl_s * NS_PER_S)
+    high = round(acl.token_max_expiration_ttl_s * NS_PER_S)
     if not max(low, 1) <= method.max_token_ttl_ns <= high:
         raise InvalidInput(
             f"the max token TTL must be between {format_duration(low)} and {format_duration(high)}; the servers' "

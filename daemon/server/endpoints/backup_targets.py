@@ -31,8 +31,9 @@ class BackupTargetEndpoints(PlainEndpoints):
         self._repositories = repositories
 
     async def put(self, request: Any, call: Call) -> Empty:
-        """At a new location, the repositories have no snapshots until they are copied there or backed up again."""
-        context, target = self._context, request.target
+        """Create or replace a target. If its location changes, its repositories are marked as having no backup yet."""
+        context = self._context
+        target = request.target
         before = self._table.get(target.name)
         if target.verify_data is None and context.state.feature_level >= PAUSES_SINCE:
             # reading costs money in some storages, so an upgrade does not turn it on
@@ -77,7 +78,8 @@ class BackupTargetEndpoints(PlainEndpoints):
     @handles(api.TARGET_TAKE_OVER)
     async def take_over(self, request: api.NameWrite, call: Call) -> Empty:
         """Declare that the other writers of a target are gone. Raises: InvalidInput, Conflict."""
-        state, clock = self._context.state, self._context.clock
+        state = self._context.state
+        clock = self._context.clock
         state.volumes.writer.require_real("cannot take over a backup target")
         find_target(state, request.name)
         command = BackupTargetTakeOver(time_ns=clock.now_ns(), name=request.name, day_ns=clock.wall_ns())

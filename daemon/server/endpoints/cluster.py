@@ -43,7 +43,8 @@ class ClusterEndpoints:
     @handles(api.SERVER_REGISTER)
     async def register(self, request: api.ServerRegisterRequest, call: Call) -> api.ServerRegisterResponse:
         """Store where a server is. A new one becomes a member without a vote, and gets one when it has caught up."""
-        server, state = request.server, self._context.state
+        server = request.server
+        state = self._context.state
         require(server.id, "a server id")
         if request.cluster_id != self._log.cluster_id:
             raise PermissionDenied(

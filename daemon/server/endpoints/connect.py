@@ -79,7 +79,8 @@ class ConnectEndpoints:
     @handles(api.MESH_STATUS)
     async def status(self, request: api.Query, call: Call) -> api.MeshStatusResponse:
         """The upstreams of the running allocations of a namespace, or of all (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         check_namespace(state, request, call)
         alloc_ids: list[str] = []
         groups: dict[tuple[object, ...], tuple[str, TaskGroup]] = {}
@@ -87,7 +88,10 @@ class ConnectEndpoints:
             if not is_listed(job.namespace) or not any(group.connects for group in job.task_groups):
                 continue
             for alloc in state.allocs_by_job(*job.key, brief=True):
-                if not alloc.client_terminal and (group := self._group(alloc)) is not None and group.connects:
+                if alloc.client_terminal:
+                    continue
+                group = self._group(alloc)
+                if group is not None and group.connects:
                     alloc_ids.append(alloc.id)
                     groups[job.key, alloc.job_version, group.name] = job.namespace, group
         found = {
@@ -114,7 +118,8 @@ class ConnectEndpoints:
     async def trust(self, request: api.MeshTrustRequest, call: Call) -> api.MeshTrustResponse:
         """The roots and intentions, when they have changed."""
         await self._context.catch_up(request.state_index)
-        state, namespaces = self._context.state, set(request.namespaces)
+        state = self._context.state
+        namespaces = set(request.namespaces)
 
         def read() -> api.MeshTrustResponse:
             authenticate(state, request.node_id, request.secret_id)
@@ -137,14 +142,13 @@ class ConnectEndpoints:
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         group = self._group(alloc)
-        names = (
-            each
-            for name, connect in (group.connects if group else ())
-            for each in (name, *connect.accepted(name))
-        )
-        is_route = bool(group and group.route_ports) and request.service == backend_name(
-            alloc.namespace, alloc.job_id
-        )
+        names: set[str] = set()
+        is_route = False
+        if group is not None:
+            for name, connect in group.connects:
+                names.update((name, *connect.accepted(name)))
+            if group.route_ports:
+                is_route = request.service == backend_name(alloc.namespace, alloc.job_id)
         if not is_route and request.service not in names:
             raise PermissionDenied(
                 f"allocation {alloc.id} has no service {request.service[:80]!r} in the mesh"

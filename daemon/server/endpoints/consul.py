@@ -65,7 +65,8 @@ class _Listing(Generic[T]):
             await asyncio.sleep(self._next_s - now_s())
         if self.is_stale:
             began_s = now_s()
-            self._rows, self._made_for = tuple(self._make()), self._current()
+            self._rows = tuple(self._make())
+            self._made_for = self._current()
             self.digest = hashlib.sha256(msgspec.msgpack.encode(self._rows)).hexdigest()
             self._next_s = now_s() + min(1.0, _REST * (now_s() - began_s))
 
@@ -111,10 +112,12 @@ class ConsulEndpoints:
         is_whole, changed = state.services.changed_since(request.known_index if is_known else -1)
         first = tuple(request.next_token.split("\0"))
         services: list[CatalogService] = []
-        size, token = 0, ""
-        for namespace, name in sorted(
-            key for key in changed if key[0] in request.namespaces and key >= first
-        ):
+        size = 0
+        token = ""
+        remaining = sorted(key for key in changed if key >= first)
+        for namespace, name in remaining:
+            if namespace not in request.namespaces:
+                continue
             if size >= PAGE_MAX:
                 token = f"{namespace}\0{name}"
                 break
@@ -134,8 +137,10 @@ class ConsulEndpoints:
         )
 
     def _public_keys(self) -> Iterator[PublicKey]:
+        if not self._prefixes:
+            return
         size = 0
-        for sealed in self._context.state.variables.below("", "default") if self._prefixes else ():
+        for sealed in self._context.state.variables.below("", "default"):
             if not f"{sealed.path}/".startswith(self._prefixes):
                 continue
             variable = self._encrypter.open(sealed)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import cache, partial
 
@@ -42,7 +42,8 @@ class CSIEndpoints:
     @handles(api.CSI_PUT)
     async def put(self, request: api.CSIPutRequest, call: Call) -> api.Empty:
         """Store a volume; it is pending until a controller has answered. Raises: InvalidInput, Conflict."""
-        asked, namespace = request.volume, namespace_of(request.namespace)
+        asked = request.volume
+        namespace = namespace_of(request.namespace)
         if problems := errors(check_csi_volume(asked, request.secrets)):
             raise InvalidInput(f'volume "{asked.id[:130]}" is not valid: {"; ".join(map(str, problems))}')
         space = self._context.state.scopes.namespace(namespace)
@@ -58,7 +59,8 @@ class CSIEndpoints:
         )
         stored = self._context.state.volumes.csi.get(wanted.key)
         is_new = stored is None or stored.state == UNAVAILABLE
-        wanted = self._admitted(wanted) if is_new else wanted
+        if is_new:
+            wanted = self._admitted(wanted)
         if request.secrets != CSISecrets():
             await self._tokens.need_key()
             text = msgspec.json.encode(request.secrets).decode()
@@ -72,7 +74,8 @@ class CSIEndpoints:
 
     def _admitted(self, wanted: CSIVolume) -> CSIVolume:
         """A new volume, which is ready at once if its plugin has no controller. Raises: InvalidInput, Conflict."""
-        csi, name = self._context.state.volumes.csi, f'plugin "{wanted.plugin_id}"'
+        csi = self._context.state.volumes.csi
+        name = f'plugin "{wanted.plugin_id}"'
         infos = [info for _, info in csi.instances(wanted.plugin_id) if info.healthy]
         controllers = [each for each in infos if each.is_controller]
         if not infos:
@@ -90,9 +93,9 @@ class CSIEndpoints:
         if not wanted.external_id and not any(each.can_create for each in controllers):
             raise InvalidInput(f"the CSI {name} cannot create volumes; use `encamp volume register`")
         # the plugin would take both for one volume, which two allocations could then claim
-        for other in (
-            each for each in csi.all() if each.plugin_id == wanted.plugin_id and each.key != wanted.key
-        ):
+        for other in csi.all():
+            if other.plugin_id != wanted.plugin_id or other.key == wanted.key:
+                continue
             if not wanted.external_id and other.name == wanted.name:
                 raise Conflict(
                     f'another volume of the {name} has the name "{wanted.name}"; choose another name'
@@ -104,12 +107,12 @@ class CSIEndpoints:
     def _expects_controller(self, plugin_id: str) -> bool:
         """Whether a job has a controller of this plugin, which may only be late or unhealthy."""
         state = self._context.state
-        tasks = (
-            task for job in state.jobs() if not job.stop for group in job.task_groups for task in group.tasks
-        )
-        configs = (task.csi_plugin_config for task in tasks)
-        return any(info.is_controller for _, info in state.volumes.csi.instances(plugin_id)) or any(
-            each is not None and each.id == plugin_id and each.type != "node" for each in configs
+        if any(info.is_controller for _, info in state.volumes.csi.instances(plugin_id)):
+            return True
+        groups = (group for job in state.jobs() if not job.stop for group in job.task_groups)
+        configs = (task.csi_plugin_config for group in groups for task in group.tasks)
+        return any(
+            config is not None and config.id == plugin_id and config.type != "node" for config in configs
         )
 
     @handles(api.CSI_DEREGISTER)
@@ -123,7 +126,8 @@ class CSIEndpoints:
         """Let a controller delete a volume. Raises: NotFound, Conflict, InvalidInput."""
 
         def change(records: VolumeRecords) -> VolumeRecords | None:
-            after, plugin_id = results.deleting(records), records.volume.plugin_id
+            after = results.deleting(records)
+            plugin_id = records.volume.plugin_id
             instances = self._context.state.volumes.csi.instances(plugin_id)
             if after is not None and not any(info.can_create and info.healthy for _, info in instances):
                 raise Conflict(
@@ -137,7 +141,8 @@ class CSIEndpoints:
     @handles(api.CSI_DETACH)
     async def detach(self, request: api.CSIDetachRequest, call: Call) -> api.Empty:
         """Release a volume without waiting for its node. Raises: NotFound, Conflict, InvalidInput."""
-        state, text = self._context.state, require(request.node, "a node")
+        state = self._context.state
+        text = require(request.node, "a node")
 
         def change(records: VolumeRecords) -> VolumeRecords:
             found = [
@@ -158,23 +163,23 @@ class CSIEndpoints:
     @handles(api.CSI_LIST)
     async def volumes(self, request: api.CSIListRequest, call: Call) -> api.CSIListResponse:
         """The volumes of a namespace, or of all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         check_namespace(state, request, call)
 
+        def matching() -> Iterator[VolumeRecords]:
+            for volume in state.volumes.csi.all():
+                if not is_listed(volume.namespace) or not volume.id.startswith(request.prefix):
+                    continue
+                if request.plugin_id and request.plugin_id != volume.plugin_id:
+                    continue
+                records = self._records(volume.key)
+                if not request.node_id or any(id_.startswith(request.node_id) for id_ in records.attachments):
+                    yield records
+
         def read() -> api.CSIListResponse:
-            csi, plugin = state.volumes.csi, cache(self._plugin)
-            rows = (
-                records
-                for each in csi.all()
-                if is_listed(each.namespace)
-                and each.id.startswith(request.prefix)
-                and request.plugin_id in ("", each.plugin_id)
-                and (records := csi.records(each.key)) is not None
-                and (
-                    not request.node_id or any(id_.startswith(request.node_id) for id_ in records.attachments)
-                )
-            )
-            found, token = page(rows, lambda each: "\0".join(each.volume.key), request)
+            plugin = cache(self._plugin)
+            found, token = page(matching(), lambda each: "\0".join(each.volume.key), request)
             # the context and the parameters need the capability to read
             volumes = (
                 each._replace(volume=replace(each.volume, context={}, parameters={})) for each in found
@@ -217,11 +222,12 @@ class CSIEndpoints:
     @handles(api.CSI_PLUGIN_GET)
     async def plugin(self, request: api.IdQuery, call: Call) -> api.CSIPluginResponse:
         """One plugin by its id. Raises: NotFound."""
-        csi, id_ = self._context.state.volumes, require(request.id, "a plugin id")
+        state = self._context.state
+        id_ = require(request.id, "a plugin id")
 
         def read() -> api.CSIPluginResponse:
-            found = csi.csi.instances(id_)
-            if not found and not any(each.plugin_id == id_ for each in csi.csi.all()):
+            found = state.volumes.csi.instances(id_)
+            if not found and not any(each.plugin_id == id_ for each in state.volumes.csi.all()):
                 raise NotFound(
                     f"plugin not found: {id_[:130]!r}; `encamp plugin status` lists the CSI plugins"
                 )
@@ -295,13 +301,17 @@ class CSIEndpoints:
 
 #: the fields of a volume that its file sets as they are.
 _SPECIFIED = (
-    *("id", "plugin_id", "external_id", "access_modes", "fs_type", "parameters", "context"),
-    *(
-        "requested_capacity_min_bytes",
-        "requested_capacity_max_bytes",
-        "required_topologies",
-        "preferred_topologies",
-    ),
+    "id",
+    "plugin_id",
+    "external_id",
+    "access_modes",
+    "fs_type",
+    "parameters",
+    "context",
+    "requested_capacity_min_bytes",
+    "requested_capacity_max_bytes",
+    "required_topologies",
+    "preferred_topologies",
 )
 
 

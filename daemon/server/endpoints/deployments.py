@@ -134,10 +134,15 @@ class DeploymentEndpoints(Endpoints):
         row: Deployment = call.target
         if row.active and request.pause == (row.status == DeploymentStatus.PAUSED):
             raise Conflict(f"deployment {row.id} is already {row.status}", deployment_id=row.id)
-        words = PAUSED if request.pause else words_of(row.task_groups.values())
-        status = DeploymentStatus.PAUSED if request.pause else DeploymentStatus.RUNNING
-        change = DeploymentChange(deployment_id=row.id, status=status, status_description=words)
-        evaluation = None if request.pause else self._context.deployment_evaluation(row)
+        if request.pause:
+            status = DeploymentStatus.PAUSED
+            description = PAUSED
+            evaluation = None
+        else:
+            status = DeploymentStatus.RUNNING
+            description = words_of(row.task_groups.values())
+            evaluation = self._context.deployment_evaluation(row)
+        change = DeploymentChange(deployment_id=row.id, status=status, status_description=description)
         return await self._propose(
             DeploymentStatusUpdate(time_ns=self._context.clock.now_ns(), change=change, evaluation=evaluation)
         )

@@ -54,7 +54,9 @@ class DryRunner:
             failed_on=self._leader().quarantine.failed_on,
             planned=future,
         )
-        old_jobs = item.old_jobs + ((before,) if before is not None and before is not future else ())
+        old_jobs = item.old_jobs
+        if before is not None and before is not future:
+            old_jobs += (before,)
         attempt = await self._leader().evaluation.dry_run(
             limited(
                 msgspec.structs.replace(

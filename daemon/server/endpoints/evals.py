@@ -22,7 +22,8 @@ class EvalEndpoints(Endpoints):
         check_namespace(state, request, call)
 
         def read() -> api.EvalListResponse:
-            namespace, is_listed = namespace_of(request.namespace), listed(request, call)
+            namespace = namespace_of(request.namespace)
+            is_listed = listed(request, call)
             if request.job and namespace != "*":
                 found = list(state.evals_by_job(namespace, request.job))
             else:
@@ -56,7 +57,8 @@ class EvalEndpoints(Endpoints):
             with suppress(NotLeader):
                 evaluation = self._leader().evaluation.with_current_reasons(evaluation)
             links = (evaluation.previous_eval, evaluation.next_eval, evaluation.blocked_eval)
-            related = [e for e in (state.eval(link) for link in links if link) if e is not None]
+            linked = (state.eval(link) for link in links if link)
+            related = [other for other in linked if other is not None]
             job = state.job(evaluation.namespace, evaluation.job_id)
             return api.EvalResponse(
                 index=evaluation.modify_index,

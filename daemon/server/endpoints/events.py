@@ -43,7 +43,8 @@ class EventEndpoints:
         """Send EventBatch frames. Raises: PermissionDenied, also later; Conflict, if the reader has missed events."""
         if len(request.topics) > TOPICS_MAX:
             raise InvalidInput(f"a stream may have at most {TOPICS_MAX} topics")
-        context, reader = self._context, _Reader(self._context, request, call)
+        context = self._context
+        reader = _Reader(self._context, request, call)
         reader.authorize()
         done = await self._begin(request, reader)
         while True:
@@ -68,12 +69,12 @@ class EventEndpoints:
             return await self._skip(reader, request.index - 1 if request.is_resumed else -1)
         if request.is_resumed:
             done = request.index - 1
-        else:
+        elif request.index:
             # an index that the cluster has not reached yet does not keep new events from the reader
             asked = min(request.index - 1, self._context.state.index)
-            done = max(
-                asked if request.index else self._buffer.before_last(RECENT_ENTRIES), self._kept_after()
-            )
+            done = max(asked, self._kept_after())
+        else:
+            done = max(self._buffer.before_last(RECENT_ENTRIES), self._kept_after())
         await reader.send(done)
         return done
 
@@ -83,11 +84,11 @@ class EventEndpoints:
             raise Conflict(
                 f"the events after index {done} are no longer kept: read the state, then subscribe again"
             )
-        index, changed = self._context.state.index, self._context.state.table_index("services")
-        if max(changed, self._context.state.restored_index) > done:
-            await reader.send(
-                index, api.SERVICES_CHANGED, index=max(changed, self._context.state.restored_index, 1)
-            )
+        state = self._context.state
+        index = state.index
+        services_index = max(state.table_index("services"), state.restored_index)
+        if services_index > done:
+            await reader.send(index, api.SERVICES_CHANGED, index=max(services_index, 1))
         else:
             await reader.send(index)
         return index
@@ -128,7 +129,8 @@ class _Reader:
         for event in self._events(changes):
             if size > _FRAME_BYTES:
                 await self.send(changes.index - 1, *events, index=changes.index)
-                events, size = [], 0
+                events = []
+                size = 0
             events.append(event)
             size += len(event.row)
         if events:
@@ -137,7 +139,9 @@ class _Reader:
     def _events(self, changes: Changes) -> Iterator[api.Event]:
         is_elsewhere = False
         for name, topic in TOPICS.items():
-            for found in topic.find(changes) if self._topics.has(name) else ():
+            if not self._topics.has(name):
+                continue
+            for found in topic.find(changes):
                 if not any(self._topics.want(name, key) for key in (found.key, *found.filter_keys)):
                     continue
                 if not self._may_see(topic.capability, found):

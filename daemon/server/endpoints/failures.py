@@ -15,10 +15,12 @@ class FailureEndpoints(Endpoints):
     @handles(api.JOB_FAILURES)
     async def failures(self, request: api.IdQuery, call: Call) -> api.FailuresResponse:
         """The failures of the last seven days, of a job and its launches."""
-        state, namespace = self._context.state, namespace_of(request.namespace)
+        state = self._context.state
+        namespace = namespace_of(request.namespace)
 
         def read() -> api.FailuresResponse:
             job_id = request.id
+            # the failures of a launch are stored with its parent
             while (namespace, job_id) not in state.table("failures"):
                 parent_id = find_job(state, namespace, job_id).parent_id
                 if state.job(namespace, parent_id) is None:

@@ -62,13 +62,16 @@ class HeartbeatEndpoints:
         self._record_heartbeat(node.id, request, call.caller)
         self._leader().nodes.end_restart(node.id)
         now = self._context.clock.now_ns()
-        new = before is None or before.status != NodeStatus.READY
+        was_ready = before is not None and before.status == NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
-        evaluations = evals.for_node(self._context, stored) if before is None else ()
-        if before is not None and not before.lost and before.is_absent:
+        if before is None:
+            evaluations = evals.for_node(self._context, stored)
+        elif before.is_absent and not before.lost:
             evaluations = evals.for_return(self._context, before, is_ready=True)
-        elif before is not None and not new and (before.restart or before.offer != node.offer):
+        elif was_ready and (before.restart or before.offer != node.offer):
             evaluations = evals.for_system_jobs(self._context, stored)
+        else:
+            evaluations = ()
         changes = await self._context.propose(NodeRegister(time_ns=now, node=stored, evaluations=evaluations))
         status = NodeStatus.READY
         # it may have been marked as down while its registration was on the way to the log
@@ -98,7 +101,8 @@ class HeartbeatEndpoints:
 
     def _record_heartbeat(self, node_id: str, request: api.Write, caller: Caller) -> None:
         """Note a heartbeat. Raises: Conflict, when another agent speaks for this node."""
-        leader, now_s = self._leader(), self._context.clock.mono_s()
+        leader = self._leader()
+        now_s = self._context.clock.mono_s()
         leader.nodes.heartbeats.beat(node_id, now_s)
         if not leader.nodes.is_current(node_id, request.write_id, now_s):
             log.error(
@@ -141,7 +145,8 @@ class HeartbeatEndpoints:
     def _answer(
         self, index: int, node: Node, status: NodeStatus, report_all: bool = False
     ) -> api.NodeHeartbeatResponse:
-        ready, ttl_s = status == NodeStatus.READY, self._interval_s(node, status)
+        ready = status == NodeStatus.READY
+        ttl_s = self._interval_s(node, status)
         report_s = report_interval_s(beat_interval_s(len(self._leader().nodes.heartbeats)))
         servers = (server.rpc_address for server in self._context.state.servers())
         return api.NodeHeartbeatResponse(
@@ -173,7 +178,8 @@ class HeartbeatEndpoints:
 
     async def _restarts(self, node: Node, *, is_stopping: bool) -> None:
         """The node's agent is stopping or starting. That keeps a node alive, but does not bring a lost one back."""
-        nodes, clock = self._leader().nodes, self._context.clock
+        nodes = self._leader().nodes
+        clock = self._context.clock
         if node.lost or is_starting_too_long(node, clock.now_ns()):
             return
         nodes.heartbeats.beat(node.id, clock.mono_s())

@@ -8,7 +8,6 @@ the entries is most of the cost of a page, and clients read lists again and agai
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -81,7 +80,7 @@ class JobListEndpoints:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             matching = self._found(request, call)
             if pool:
-                matching = (row for row in matching if row[1].node_pool == pool)
+                matching = ((key, job, summary) for key, job, summary in matching if job.node_pool == pool)
             rows = list(islice(matching, size))
             following = next(matching, None)
             token = _JOINT.join(following[0]) if following else ""
@@ -97,18 +96,22 @@ class JobListEndpoints:
 
     def _found(self, request: api.JobListRequest, call: Call) -> Iterator[_Row]:
         """The jobs asked for, in order, from the page's token on."""
-        state, parent = self._context.state, request.parent
+        state = self._context.state
+        parent = request.parent
         prefix = f"{parent}/" if parent and not request.prefix else request.prefix
-        at, joint, id_ = request.next_token.partition(_JOINT)
+        token_namespace, joint, token_id = request.next_token.partition(_JOINT)
+        resume_at = (token_namespace, token_id) if joint else ("", "")
         asked = state.scopes.namespaces() if request.namespace == "*" else [namespace_of(request.namespace)]
-        for namespace in filter(partial(call.rights.has, "list-jobs"), asked):
-            start = max((namespace, prefix), (at, id_) if joint else ("", ""))
-            for found in state.jobs_from(start, children=request.children or bool(parent)):
-                key, job, _ = found
-                if key[0] != namespace or not key[1].startswith(prefix):
+        for namespace in asked:
+            if not call.rights.has("list-jobs", namespace):
+                continue
+            start = max((namespace, prefix), resume_at)
+            for row in state.jobs_from(start, children=request.children or bool(parent)):
+                _, job, _ = row
+                if job.namespace != namespace or not job.id.startswith(prefix):
                     break
                 if not parent or parent == job.parent_id:
-                    yield found
+                    yield row
 
     async def _stubs(self, rows: Sequence[_Row]) -> tuple[msgspec.Raw, ...]:
         """A kept stub is used if nothing that it was made from has changed since."""
@@ -202,10 +205,12 @@ class JobListEndpoints:
     @handles(api.JOB_SUMMARY)
     async def summary(self, request: api.IdQuery, call: Call) -> api.JobResponse:
         """One job with its counts; the index rises when they change."""
-        state, key = self._context.state, call.target.key
+        state = self._context.state
+        key = call.target.key
 
         def read() -> api.JobResponse:
-            job, summary = find_job(state, *key), state.summary(*key)
+            job = find_job(state, *key)
+            summary = state.summary(*key)
             # the counts of children have no index of their own
             index = (
                 state.table_index("jobs") if is_parent(job) else max(job.modify_index, summary.modify_index)

@@ -116,7 +116,7 @@ class JobEndpoints:
 
     @handles(api.JOB_PARSE)
     async def parse(self, request: api.Query, call: Call) -> api.Empty:
-        """The caller has the permission, which is all that it asks."""
+        """Do nothing. The HTTP process parses the file itself, and calls this only to have its caller authorized."""
         return api.Empty()
 
     @handles(api.JOB_VALIDATE)

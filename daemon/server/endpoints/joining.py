@@ -61,19 +61,24 @@ class JoinEndpoints:
         self._require_pool(request.node_pool)
         keys = tuple(map(bytes.fromhex, self._keyring.servers()))
         # neither an operator's key nor open access may lead to the cluster key
-        if not (call.bearer.kind == "token" if call.bearer else call.caller.role is Role.LOCAL):
+        if call.bearer:
+            is_trusted = call.bearer.kind == "token"
+        else:
+            is_trusted = call.caller.role is Role.LOCAL
+        if not is_trusted:
             refuse(
                 call.operation.name, "it needs a management token; or run the command on a server, as root"
             )
         addresses = tuple(sorted(filter(None, (each.rpc_address for each in context.state.servers()))))
         ticket = JoinTicket(request.role, addresses, keys, context.ids.secret(tokens.SECRET_BYTES))
+        default_uses = 1 if request.role == "server" else 0  # 0: any number
         token = JoinToken(
             id=ticket.id,
             role=request.role,
             node_pool=request.node_pool,
             secret_hash=hash_secret(ticket.secret),
             expires_ns=context.clock.wall_ns() + request.ttl_ns,
-            max_uses=request.max_uses or int(request.role == "server"),
+            max_uses=request.max_uses or default_uses,
             ingress=request.ingress,
             created_by=context.who(call),
             creators=context.creators(call),
@@ -108,7 +113,9 @@ class JoinEndpoints:
     @handles(api.JOIN_CHECK)
     async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:
         """Describe the cluster to a machine with a valid token."""
-        token, state, config = self._valid(request), self._context.state, self._config
+        token = self._valid(request)
+        state = self._context.state
+        config = self._config
         if WILDCARD in config.inherited and not request.knows_private_ports:
             raise InvalidInput(
                 "this cluster keeps its ports private, which needs encamp 0.5 or newer on this machine"
@@ -139,7 +146,7 @@ class JoinEndpoints:
 
     @handles(api.FEATURES)
     async def features(self, request: api.Query, call: Call) -> api.Features:
-        """This server's setting stands for the cluster's: nodes inherit it, or an operator gives it to all."""
+        """The feature level that all agents have, and whether ports are private, going by this server's setting."""
         state = self._context.state
         is_private = WILDCARD in self._config.inherited and state.feature_level >= Port.newer["all_addresses"]
         levels = {node.attributes.get(ATTRIBUTE, "1") for node in state.nodes() if not node.lost}
@@ -149,7 +156,8 @@ class JoinEndpoints:
     @handles(api.JOIN_REDEEM)
     async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:
         """Count a use, and return the machine's key file."""
-        context, token = self._context, self._valid(request)
+        context = self._context
+        token = self._valid(request)
         if token.role == "node":
             if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", request.node_id):
                 raise InvalidInput("the id of a node must be a UUID in lower case")
@@ -161,10 +169,11 @@ class JoinEndpoints:
             keys = [key_text(Kind.SERVER, bytes.fromhex(each)) for each in self._keyring.servers()]
         else:
             keys = [key_text(Kind.CLUSTER, each) for each in self._keyring.secrets().keys]
-        folder = self._config.data_dir if token.role == "server" else None
-        keyrings = (
-            {each.name: each.read_text() for each in folder.parent.glob("gossip*.keyring")} if folder else {}
-        )
+        keyrings = {}
+        if token.role == "server" and self._config.data_dir:
+            keyrings = {
+                file.name: file.read_text() for file in self._config.data_dir.parent.glob("gossip*.keyring")
+            }
         changes = await context.propose(
             JoinTokenUse(
                 time_ns=context.clock.now_ns(),

@@ -33,15 +33,13 @@ class KeyEndpoints:
     @handles(api.KEY_ENROL)
     async def enrol(self, request: api.KeyEnrolRequest, call: Call) -> api.Empty:
         """Enrol a node's key, if the node has proved a join key. A known key only follows a change of the pool."""
-        state, node_id = self._context.state, require(request.node_id, "a node id")
+        state = self._context.state
+        node_id = require(request.node_id, "a node id")
         known = state.keys.get(request.key)
         pool = self._keyring.proved_pool(request.key, node_id, request.proofs)
-        if (
-            known is not None
-            and not known.revoked
-            and known.node_id == node_id
-            and pool in (None, known.node_pool)
-        ):
+        is_enrolled = known is not None and not known.revoked and known.node_id == node_id
+        changes_pool = known is not None and pool is not None and pool != known.node_pool
+        if is_enrolled and not changes_pool:
             self._note_arrival(node_id)
             return api.Empty(index=state.index)
         if pool is None and not request.proofs:
@@ -64,13 +62,10 @@ class KeyEndpoints:
         )
         node = state.node(node_id)
         # a server's own node has no key, and one that a stranger enrols for it would lock it out
-        if (
-            known is None
-            and node
-            and not node.lost
-            and (why := state.scopes.key_refusal(key, node.node_pool))
-        ):
-            raise PermissionDenied(why)
+        if known is None and node is not None and not node.lost:
+            refusal = state.scopes.key_refusal(key, node.node_pool)
+            if refusal:
+                raise PermissionDenied(refusal)
         self._note_arrival(node_id)
         return await self._enrol(key)
 
@@ -116,11 +111,11 @@ class KeyEndpoints:
         """Find a key by the beginning of its id, the id of its node, or its name. Raises NotFound, InvalidInput."""
         if len(text) < ID_PREFIX_MIN:
             raise InvalidInput(f"{text!r} is too short for a key: give at least {ID_PREFIX_MIN} characters")
-        of_node = self._context.state.keys.of_node(text)
-        found = (
-            [key for key in self._keyring.all() if key.id.startswith(text)] if of_node is None else [of_node]
-        )
-        found = found or [key for key in self._keyring.all() if key.name == text and not key.revoked]
+        if of_node := self._context.state.keys.of_node(text):
+            return of_node
+        found = [key for key in self._keyring.all() if key.id.startswith(text)]
+        if not found:
+            found = [key for key in self._keyring.all() if key.name == text and not key.revoked]
         if not found:
             raise NotFound(
                 f"key not found: neither a key begins with {text!r} nor is it a name, or the id of a node with a key"

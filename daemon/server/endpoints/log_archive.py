@@ -59,7 +59,7 @@ class LogArchiveEndpoints:
 
     @handles(api.ARCHIVE_LIST)
     async def list_logs(self, request: api.ArchiveListRequest, call: Call) -> api.ArchiveListResponse:
-        """A page's token is `NODE/ALLOCATION`. Raises: NotFound."""
+        """One page of a job's archived logs, from one node. Its token is `NODE/ALLOCATION`. Raises: NotFound."""
         owner = self._owner(request.namespace, request.job_id)
         first_id, _, first_alloc = request.next_token.partition("/")
         node_ids = sorted(id_ for id_ in self._node_ids(owner, request) if id_ >= first_id)
@@ -74,7 +74,10 @@ class LogArchiveEndpoints:
             next_token=first_alloc if node_id == first_id else "",
         )
         page = await self._page(asked, call)
-        token = f"{node_id}/{page.next_token}" if page.next_token else next(iter(later), "")
+        if page.next_token:
+            token = f"{node_id}/{page.next_token}"
+        else:
+            token = later[0] if later else ""
         node = self._context.state.node(node_id)
         return replace(page, node_id=node_id, node_name=node.name if node else node_id[:8], next_token=token)
 
@@ -96,7 +99,7 @@ class LogArchiveEndpoints:
 
     @handles(api.NODE_LOG_OWNERS)
     async def owners(self, request: api.LogOwnersRequest, call: Call) -> api.LogOwnersResponse:
-        """Raises: Unavailable."""
+        """Tell a node which of its jobs still have a claim to their archived logs. Raises: Unavailable."""
         state = self._context.state
         if state.index < request.known_index:
             raise Unavailable("this server has not caught up with the node")

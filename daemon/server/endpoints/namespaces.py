@@ -42,7 +42,8 @@ class NamespaceEndpoints(ResourceEndpoints):
         """Create or replace a namespace. Raises: InvalidInput."""
         if problems := errors(check_namespace_spec(request.spec)):
             raise InvalidInput(f"the namespace is not valid: {'; '.join(map(str, problems))}")
-        spec, stored = request.spec, self._context.state.scopes.namespace(request.spec.name)
+        spec = request.spec
+        stored = self._context.state.scopes.namespace(request.spec.name)
         if request.keeps_restricted and stored is not None:
             spec = replace(
                 spec,
@@ -62,7 +63,7 @@ class NamespaceEndpoints(ResourceEndpoints):
         for key, job, _ in state.jobs_from((space.name, ""), children=False):
             if key[0] != space.name:
                 return
-            if job.status != JobStatus.DEAD and (
-                problems := beyond_limits(state, job, space, is_stored=True)
-            ):
+            if job.status == JobStatus.DEAD:
+                continue
+            if problems := beyond_limits(state, job, space, is_stored=True):
                 yield f"job {job.id!r} keeps running until it is stopped or changed, although: {problems[0]}"

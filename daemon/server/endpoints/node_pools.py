@@ -44,7 +44,8 @@ class NodePoolEndpoints(ResourceEndpoints):
             raise InvalidInput(f"the node pool is not valid: {'; '.join(map(str, problems))}")
         if request.pool.require_join_key and not request.force:
             self._check_keys(request.pool.name, call)
-        pool, stored = request.pool, self._context.state.scopes.node_pool(request.pool.name)
+        pool = request.pool
+        stored = self._context.state.scopes.node_pool(request.pool.name)
         if request.keeps_require_join_key and stored is not None:
             pool = replace(pool, require_join_key=stored.require_join_key)
         command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=pool)

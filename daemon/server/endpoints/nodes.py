@@ -171,7 +171,9 @@ class NodeEndpoints:
         volumes = self._context.state.volumes.to_drain(node.id)
         for volume in volumes:
             call.require("host-volume-move", volume.namespace)
-        for volume in volumes if not any(each.step for each in volumes) else ():
+        if any(volume.step for volume in volumes):
+            return  # no move can be planned during another operation
+        for volume in volumes:
             try:
                 self._leader().volumes.planner().move(volume)
             except Conflict as error:
@@ -289,28 +291,24 @@ class NodeEndpoints:
             for alloc in stored
             if alloc is not None and (alloc.id in request.services or alloc.id in state.services.rows)
         }
-        known = [
-            (with_cluster_times(update, request.sent_at_ns, self._context.clock, state.calendar), alloc)
-            for update, alloc in zip(request.updates, stored, strict=True)
-            if alloc is not None
-            and alloc.node_id == node.id
-            and not is_unchanged(state, alloc, update, services.get(alloc.id))
-        ]
-        if not known:
+        updates = []
+        statuses = []
+        for reported, alloc in zip(request.updates, stored, strict=True):
+            if alloc is None or alloc.node_id != node.id:
+                continue
+            if is_unchanged(state, alloc, reported, services.get(alloc.id)):
+                continue
+            update = with_cluster_times(reported, request.sent_at_ns, self._context.clock, state.calendar)
+            updates.append(_client_update(update, services.get(update.id)))
+            is_healthy = update.deployment_status.healthy if update.deployment_status else None
+            statuses.append((alloc, update.client_status, is_healthy))
+        if not updates:
             return api.Empty(index=state.index)
-        statuses = [
-            (
-                alloc,
-                update.client_status,
-                update.deployment_status.healthy if update.deployment_status else None,
-            )
-            for update, alloc in known
-        ]
         changes = await self._context.propose(
             AllocClientUpdate(
                 time_ns=self._context.clock.now_ns(),
                 node_id=node.id,
-                updates=tuple(_client_update(update, services.get(update.id)) for update, _ in known),
+                updates=tuple(updates),
                 evaluations=evals.for_updates(self._context, statuses),
             )
         )

@@ -30,8 +30,10 @@ class QuotaEndpoints(ResourceEndpoints):
 
     def visible(self, request: Any, call: Call) -> Iterable[StoredQuota]:
         """All quotas with quota:read, and otherwise those of the caller's namespaces."""
-        own = None if call.rights.has("quota:read") else self._attached(call)
-        return (each for each in self._table.values() if own is None or each.name in own)
+        if call.rights.has("quota:read"):
+            return self._table.values()
+        attached = self._attached(call)
+        return (quota for quota in self._table.values() if quota.name in attached)
 
     def find(self, key: str, call: Call) -> Any:
         """Raises: PermissionDenied, whether or not a quota that the caller may not read exists; NotFound."""
@@ -45,7 +47,8 @@ class QuotaEndpoints(ResourceEndpoints):
 
     async def put(self, request: api.QuotaPutRequest, call: Call) -> api.Empty:
         """Create or replace a quota."""
-        context, quota = self._context, request.quota
+        context = self._context
+        quota = request.quota
         check_name("quota", quota.name)
         check_text("description", quota.description)
         if faults := [fault for _, fault in limit_faults(quota)]:
@@ -104,7 +107,8 @@ class QuotaEndpoints(ResourceEndpoints):
     def _usage(self, quota: StoredQuota) -> QuotaUsage:
         row = self._context.state.table("quota_usage").get(quota.name)
         assert row is not None, "a quota and its usage are created together"
-        limit, used = quota.limit_in(quota.region), {}
+        limit = quota.limit_in(quota.region)
+        used = {}
         if limit is not None:
             amounts = used_of(limit.region_limit, row.amounts)
             used[b64encode(limit.hash).decode()] = replace(limit, region_limit=amounts)

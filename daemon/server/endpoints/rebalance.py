@@ -55,7 +55,8 @@ class RebalanceEndpoints(Endpoints):
         """Store the moves."""
         moves = request.moves
         _check_count(len(moves), 1)
-        if len({each.alloc_id for each in moves if each.node_id}) < len(moves):
+        alloc_ids = {move.alloc_id for move in moves}
+        if len(alloc_ids) < len(moves) or not all(move.node_id for move in moves):
             raise InvalidInput("each move needs a node, and an allocation can move only once")
         changes = await self._context.propose(
             RebalanceStart(time_ns=self._context.clock.now_ns(), moves=moves)
@@ -70,10 +71,11 @@ class RebalanceEndpoints(Endpoints):
         state = self._context.state
 
         def read() -> api.RebalanceResponse:
-            row, moves_per_hour = state.table("rebalance").get(""), setting(state).moves_per_hour
+            row = state.table("rebalance").get("")
+            moves_per_hour = setting(state).moves_per_hour
             return api.RebalanceResponse(
                 index=max(1, state.table_index("rebalance")),
-                rebalance=row and replace(row, moves=()),
+                rebalance=replace(row, moves=()) if row is not None else None,
                 moves_per_hour=moves_per_hour,
                 paused=pause(state, self._context.clock.now_ns()) if moves_per_hour else "",
             )

@@ -94,7 +94,8 @@ class Parts:
 
 def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
-    context, leader = parts.context, parts.leader
+    context = parts.context
+    leader = parts.leader
     admission = JobAdmission(context, AdmissionParts(parts.config.vaults, parts.acl.of_task))
     jobs = JobEndpoints(
         context,

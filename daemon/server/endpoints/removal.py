@@ -40,7 +40,8 @@ class RemovalEndpoints:
         self._servers = servers
 
     def _plan(self, text: str) -> api.RemovalPlan:
-        state, servers = self._context.state, self._servers.seen()
+        state = self._context.state
+        servers = self._servers.seen()
         if state.feature_level < NodePurge.newer["removed"]:
             raise Conflict(
                 "this needs encamp 0.5 on all servers; upgrade them, or remove a dead one with "
@@ -52,7 +53,7 @@ class RemovalEndpoints:
 
     @handles(api.REMOVAL_PLAN)
     async def plan(self, request: api.IdQuery, call: Call) -> api.RemovalPlan:
-        """Raises: NotFound, InvalidInput, Conflict."""
+        """What the removal of a machine would do, and what prevents it. Raises: NotFound, InvalidInput, Conflict."""
         return self._plan(request.id)
 
     @handles(api.NODE_WAS_REMOVED)
@@ -67,7 +68,10 @@ class RemovalEndpoints:
 
     @handles(api.MACHINE_REMOVE)
     async def remove(self, request: api.RemoveRequest, call: Call) -> api.Empty:
-        """The server goes last, because the request may have come through it. Raises: NotFound, Conflict."""
+        """Remove a drained machine. Its server goes last, because the request may have come through it.
+
+        Raises: NotFound, Conflict.
+        """
         if server_id := self._plan(request.id).server_id:
             await self._servers.require_quorum_without(server_id)
         plan = self._plan(request.id)

@@ -29,7 +29,7 @@ class RemovalPreflightEndpoints:
 
     @handles(api.REMOVAL_PREFLIGHT)
     async def preflight(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:
-        """`id`: that of the node that leaves."""
+        """Why the groups that run only on a node could not start elsewhere. `id` is that of the node."""
         fleet = self._leader().volumes.planner().fleet
         gate = asyncio.Semaphore(_AT_ONCE)
         deadline_s = asyncio.get_running_loop().time() + _LIMIT_S

@@ -93,7 +93,8 @@ class ResourceEndpoints(ABC):
 
     def _found(self, row: Any, key: str, **details: Any) -> Any:
         if row is None:
-            noun, command = self.resource.noun, self.resource.command
+            noun = self.resource.noun
+            command = self.resource.command
             raise NotFound(f"{noun} not found: {key[:140]!r}; `encamp {command} list` lists them", **details)
         return row
 

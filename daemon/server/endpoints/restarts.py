@@ -40,13 +40,15 @@ class RestartEndpoints(Endpoints):
 
     @handles(api.JOB_RESTART)
     async def restart(self, request: api.JobRestartRequest, call: Call) -> api.JobRestartResponse:
-        """Raises: InvalidInput, Conflict."""
+        """One step of a restart: wait for the current batch, or begin the next. Raises: InvalidInput, Conflict."""
         job: Job = call.target
         progress = progress_of(self._context.state, job, request)
         if request.skip_batch:
             return self._answer(replace(progress, batch=()))
         restart = self._refreshed(job, request, progress)
-        return await (self._await_batch(restart) if progress.batch else self._begin_batch(restart))
+        if progress.batch:
+            return await self._await_batch(restart)
+        return await self._begin_batch(restart)
 
     def _refreshed(self, job: Job, request: api.JobRestartRequest, progress: Progress) -> Restart:
         job = find_job(self._context.state, *job.key)

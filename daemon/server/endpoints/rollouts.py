@@ -80,9 +80,11 @@ class RolloutEndpoints:
             raise InvalidInput(
                 f"there is no region {unknown[0]!r}; this server knows: {', '.join(sorted(known))}"
             )
-        warnings = [
-            each for name in names for each in (await self._in(name, api.ROLLOUT_STAGE, stage, call)).warnings
-        ]
+        # without a rollout id, the regions only check the job
+        warnings: list[str] = []
+        for name in names:
+            checked = await self._in(name, api.ROLLOUT_STAGE, stage, call)
+            warnings += checked.warnings
         # a retry of the submission has the same ids, so it completes the first attempt and repeats nothing
         write = request.write_id or WriteId(writer=self._context.ids.new(), number=1)
         stage = replace(
@@ -107,14 +109,13 @@ class RolloutEndpoints:
             raise InvalidInput(f"the job has no multiregion block with the region {self._context.region!r}")
         job, source, warnings = self._prepare(request, call)
         if request.rollout_id:
+            can_store_general = self._context.state.feature_level >= Rollout.newer["general"]
             row = Rollout(
                 id=request.rollout_id,
                 namespace=job.namespace,
                 job_id=job.id,
                 multiregion=block,
-                general=General.of(request.job)
-                if self._context.state.feature_level >= Rollout.newer["general"]
-                else None,
+                general=General.of(request.job) if can_store_general else None,
                 job=job,
                 source=source,
                 submit_time_ns=job.submit_time_ns,
@@ -127,16 +128,19 @@ class RolloutEndpoints:
 
     async def stop(self, request: api.JobDeregisterRequest, call: Call) -> None:
         """The part of Job.Deregister that concerns other regions, and a version that is still pending here."""
-        job, row = (
-            self._context.state.job(namespace_of(request.namespace), request.id),
-            self._row(request.namespace, request.id),
-        )
-        blocks = (job.multiregion if job else None, row.multiregion if row and row.is_open else None)
-        names = {name: None for block in blocks if block and request.global_ for name in block.names}
-        for name in reversed(names):
+        job = self._context.state.job(namespace_of(request.namespace), request.id)
+        row = self._row(request.namespace, request.id)
+        regions: list[str] = []
+        if request.global_ and job is not None and job.multiregion is not None:
+            regions += job.multiregion.names
+        if request.global_ and row is not None and row.is_open:
+            regions += row.multiregion.names
+        for name in reversed(dict.fromkeys(regions)):
             if name != self._context.region:
                 await self._in(name, api.JOB_DEREGISTER, replace(request, global_=False), call)
-        if job is None and (row := self._row(request.namespace, request.id)) is not None and row.is_open:
+        # the rollout may have changed during those calls
+        row = self._row(request.namespace, request.id)
+        if job is None and row is not None and row.is_open:
             await asyncio.ensure_future(
                 advance(self._context, row, Step(Phase.FAILED, "the job was stopped"))
             )
@@ -193,7 +197,8 @@ class RolloutEndpoints:
         state = self._context.state
 
         def read() -> api.RolloutResponse:
-            index, row = max(1, state.table_index("rollouts")), self._row(request.namespace, request.id)
+            index = max(1, state.table_index("rollouts"))
+            row = self._row(request.namespace, request.id)
             if row is None:
                 return api.RolloutResponse(index=index)
             latest = state.latest_deployment(*row.key)

@@ -40,7 +40,8 @@ class ScalingEndpoints(AdmittingEndpoints):
             raise InvalidInput(
                 f"the message and the metadata of a scaling event may have {EVENT_BYTES_MAX} bytes"
             )
-        evaluation, failed = None, current_deployment(self._context.state, job)
+        evaluation = None
+        deployment = current_deployment(self._context.state, job)
         if request.count is not None:
             self._context.admit("the change of count", False)
             self._context.check_open("the change of count")
@@ -70,7 +71,7 @@ class ScalingEndpoints(AdmittingEndpoints):
         )
         result = changes.result_as(JobRegistered)
         warnings = []
-        if result.changed and failed is not None and not failed.active:
+        if result.changed and deployment is not None and not deployment.active:
             effect = "the new count deploys its specification again"
             if result.version == job.version:
                 effect = "additional instances run the last stable version"
@@ -89,7 +90,7 @@ class ScalingEndpoints(AdmittingEndpoints):
 
     @handles(api.NODE_REPORT_LOAD)
     async def report_load(self, request: api.ReportLoadRequest, call: Call) -> api.ReportLoadResponse:
-        """Raises: NotFound, PermissionDenied."""
+        """Pass the load of a node's allocations to the autoscaler. Raises: NotFound, PermissionDenied."""
         authenticate(self._context.state, request.node_id, request.secret_id)
         return api.ReportLoadResponse(
             interval_s=self._leader().autoscaler.heard(request.node_id, request.loads)
@@ -98,7 +99,8 @@ class ScalingEndpoints(AdmittingEndpoints):
     @handles(api.JOB_SCALE_STATUS)
     async def status(self, request: api.IdQuery, call: Call) -> api.JobScaleStatusResponse:
         """The counts of a job's groups, and their scaling events, newest first."""
-        state, key = self._context.state, call.target.key
+        state = self._context.state
+        key = call.target.key
 
         def read() -> api.JobScaleStatusResponse:
             job = find_job(state, *key)
@@ -150,7 +152,8 @@ class ScalingPolicyEndpoints(Endpoints):
     @handles(api.SCALING_POLICY_LIST)
     async def list(self, request: api.ScalingPolicyListRequest, call: Call) -> api.ScalingPolicyListResponse:
         """The policies of a namespace, or of all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
 
         def read() -> api.ScalingPolicyListResponse:
             jobs = (job for job in state.jobs() if request.job in ("", job.id) and is_listed(job.namespace))
@@ -169,7 +172,8 @@ class ScalingPolicyEndpoints(Endpoints):
     @handles(api.SCALING_POLICY_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.ScalingPolicyResponse:
         """One policy. Raises: NotFound."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         first = _find((job for job in state.jobs() if is_listed(job.namespace)), request.id)
         key = first.namespace, first.target["Job"]
 

@@ -61,7 +61,8 @@ class _Sources:
         )
 
     def allocs(self, prefix: str) -> Iterator[_Object]:
-        state, spaces = self.state, set(self.spaces("read-job"))
+        state = self.state
+        spaces = set(self.spaces("read-job"))
         if len(prefix) >= ID_PREFIX_MIN:
             rows = map(state.alloc, state.resolve_prefix("allocs", prefix))
             return (_Object(row.id) for row in rows if row is not None and row.namespace in spaces)
@@ -146,7 +147,8 @@ class SearchEndpoints(Endpoints):
     @handles(api.SEARCH_PREFIX)
     async def by_prefix(self, request: api.PrefixSearchRequest, call: Call) -> api.SearchResponse:
         """The first ids of each context that begin with the prefix."""
-        sources, contexts = _Sources(self._context.state, request, call), _contexts(request, call)
+        sources = _Sources(self._context.state, request, call)
+        contexts = _contexts(request, call)
         found = {name: _with_prefix(context, sources, request.prefix) for name, context in contexts.items()}
         return self._answer(
             contexts,
@@ -157,7 +159,8 @@ class SearchEndpoints(Endpoints):
     @handles(api.SEARCH_FUZZY)
     async def fuzzy(self, request: api.FuzzySearchRequest, call: Call) -> api.SearchResponse:
         """The names that contain the text, the best first. Objects without a name are found by their ids."""
-        sources, contexts = _Sources(self._context.state, request, call), _contexts(request, call)
+        sources = _Sources(self._context.state, request, call)
+        contexts = _contexts(request, call)
         if len(request.text) < TEXT_MIN:
             said = f"fuzzy search query must be at least {TEXT_MIN} characters, got {len(request.text)}"
             raise InvalidInput(said, reason="short_search")
@@ -167,7 +170,8 @@ class SearchEndpoints(Endpoints):
         for name, context in contexts.items():
             if not context.has_names:
                 ids = _with_prefix(context, sources, text)
-                matches[name], truncations[name] = ids[:PREFIX_MATCHES_MAX], len(ids) > PREFIX_MATCHES_MAX
+                matches[name] = ids[:PREFIX_MATCHES_MAX]
+                truncations[name] = len(ids) > PREFIX_MATCHES_MAX
                 continue
             rows = list(islice(context.read(sources, ""), SEARCHED_MAX + 1))
             found = {name: [(row.name, row.scope) for row in rows[:SEARCHED_MAX] if text in row.name.lower()]}
@@ -207,8 +211,10 @@ def _contexts(request: api.PrefixSearchRequest, call: Call) -> dict[str, _Contex
         for name, each in _CONTEXTS.items()
         if request.context in ("all", name) and any(map(has, each.capabilities))
     }
+    # every caller may search the namespaces, so that right alone does not allow a search of "all"
     if not found or (request.context == "all" and list(found) == ["namespaces"]):
-        call.require_list(_CONTEXTS.get(request.context, _CONTEXTS["jobs"]).capabilities[0], namespace)
+        refused = _CONTEXTS["jobs" if request.context == "all" else request.context]
+        call.require_list(refused.capabilities[0], namespace)
     return found
 
 
@@ -220,9 +226,12 @@ def _with_prefix(context: _Context, sources: _Sources, prefix: str) -> list[api.
 
 def _best(state: State, kind: str, found: list[tuple[str, tuple[str, ...]]], text: str) -> list[api.Match]:
     """Names in which the text comes early are better, and then shorter ones."""
-    best = nsmallest(
-        FUZZY_MATCHES_MAX, found, key=lambda each: (each[0].lower().index(text), len(each[0]), each)
-    )
+
+    def rank(match: tuple[str, tuple[str, ...]]) -> tuple[int, int, str, tuple[str, ...]]:
+        name, scope = match
+        return name.lower().index(text), len(name), name, scope
+
+    best = nsmallest(FUZZY_MATCHES_MAX, found, key=rank)
     if kind == "allocs":
         best = [(name, (alloc.namespace, *scope)) for name, scope in best if (alloc := state.alloc(*scope))]
     return [api.Match(id=name, scope=scope) for name, scope in best]

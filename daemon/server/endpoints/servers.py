@@ -57,10 +57,10 @@ class ServerEndpoints:
             servers = self._leader().autopilot.health()
         except NotLeader:
             servers = [replace(server, healthy=server.status == ALIVE) for server in self.seen()]
-        said = {each.record.id: each.status.value for each in self._pool()}
-        if said:
-            said[self._log.server_id] = Status.ALIVE.value
-        servers = [replace(server, gossip=said.get(server.id, "")) for server in servers]
+        gossip_status = {member.record.id: member.status.value for member in self._pool()}
+        if gossip_status:
+            gossip_status[self._log.server_id] = Status.ALIVE.value
+        servers = [replace(server, gossip=gossip_status.get(server.id, "")) for server in servers]
         if request.wan:
             servers = [*servers, *(health_of(each) for each in self._other_regions())]
         return api.MembersResponse(
@@ -130,12 +130,10 @@ class ServerEndpoints:
     async def require_quorum_without(self, server_id: str) -> None:
         """Waits for new heartbeats, because a server that has just died still counts as alive. Raises: Conflict."""
         await asyncio.sleep(2 * _FRESH_S)
-        servers = [
-            each
-            if each.leader or each.last_contact_ns < _FRESH_S * NS_PER_S
-            else replace(each, status=FAILED)
-            for each in self.seen()
-        ]
+        servers = []
+        for member in self.seen():
+            has_responded = member.leader or member.last_contact_ns < _FRESH_S * NS_PER_S
+            servers.append(member if has_responded else replace(member, status=FAILED))
         for server in servers:
             if server.id == server_id and (why := quorum_obstacle(servers, server)):
                 raise Conflict(f"server {server_id} was not removed: {why}", id=server_id)
@@ -170,9 +168,12 @@ class ServerEndpoints:
         """
         servers = self.seen()
         found = [each for each in servers if named and named in (each.id, each.name)]
-        found = found or [each for each in servers if len(named) >= 2 and each.id.startswith(named)]
-        if len(found) > 1:
-            found = [each for each in found if (each.status != ALIVE) == is_leaving] or found
+        if not found and len(named) >= 2:
+            found = [each for each in servers if each.id.startswith(named)]
+        alive = [each for each in found if each.status == ALIVE]
+        lost = [each for each in found if each.status != ALIVE]
+        if alive and lost:
+            found = lost if is_leaving else alive
         if len(found) == 1:
             return found[0]
         known = ", ".join(f"{each.id} ({each.name})" for each in found or servers)

@@ -21,7 +21,8 @@ class ServiceEndpoints(Endpoints):
     @handles(api.SERVICE_LIST)
     async def list(self, request: Query, call: Call) -> api.ServiceListResponse:
         """All services of a namespace, or of all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         if call.caller.role is not Role.HTTP:
             # programs such as Traefik get an empty list there
             check_namespace(state, request, call)
@@ -53,7 +54,8 @@ class ServiceEndpoints(Endpoints):
     @handles(api.SERVICE_GET)
     async def get(self, request: api.ServiceGetRequest, call: Call) -> api.ServiceGetResponse:
         """The instances of one service. Raises: InvalidInput, when `choose` cannot be read."""
-        state, namespace = self._context.state, namespace_of(request.namespace)
+        state = self._context.state
+        namespace = namespace_of(request.namespace)
         name = require(request.name, "a service's name")
         choose = read_choose(request.choose) if request.choose else None
 

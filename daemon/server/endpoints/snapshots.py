@@ -100,7 +100,8 @@ class SnapshotEndpoints:
         await context.propose(command)
 
     def _result(self, deleted: dict[str, str]) -> api.SnapshotRestored:
-        state, writer = self._context.state, self._context.state.volumes.writer
+        state = self._context.state
+        writer = self._context.state.volumes.writer
         targets = {each.name for each in state.table("backup_targets").values()} - writer.took_over_ns.keys()
         return api.SnapshotRestored(
             index=state.index,

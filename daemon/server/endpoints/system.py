@@ -37,7 +37,8 @@ class SystemEndpoints:
     @handles(api.STATUS_LEADER)
     async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
         """The leader's address, and those of its peers."""
-        state, leader = self._context.state, self._leader_address()
+        state = self._context.state
+        leader = self._leader_address()
         if not leader and self._context.is_leader():
             leader = UNOPENED_ADDRESS
         # a server that is alone has no record
@@ -56,7 +57,8 @@ class SystemEndpoints:
 
         `{}` is a heartbeat.
         """
-        index, topics = request.index, Topics(request.topics)
+        index = request.index
+        topics = Topics(request.topics)
         while True:
             seen = self._context.index_signal.value
             if self._buffer.lost(index):

@@ -91,7 +91,7 @@ class TemplateEndpoints:
         if request.for_vault:
             identities = (identity_of(task, task.vault, self._vaults),) if task.vault else ()
         for each in identities:
-            said = claims(
+            payload = claims(
                 self._context.region,
                 alloc,
                 job.parent_id or job.id,
@@ -101,10 +101,10 @@ class TemplateEndpoints:
                 token_id=self._context.ids.new(),
             )
             if task.vault is not None and each.name == task.vault.identity:
-                said = vault_claims(self._vaults, job, alloc, task, state.node(alloc.node_id)) | said
+                payload = vault_claims(self._vaults, job, alloc, task, state.node(alloc.node_id)) | payload
             if self._context.oidc_issuer:
-                said["iss"] = self._context.oidc_issuer
-            tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
+                payload["iss"] = self._context.oidc_issuer
+            tokens[each.name] = self._encrypter.sign(payload, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
 
     @handles(NODE_RESTART_SLOT)
@@ -141,13 +141,15 @@ class TemplateEndpoints:
         size = 0
         for at, want in enumerate(request.wants):
             index = max(self._index(want), self._context.state.restored_index)
-            if index > want.known_index and (
-                not request.allow_stale or self._has_run(want.alloc_id, request.node_id)
-            ):
-                found.append(self._found(at, index, want, request.node_id))
-                size += sum(len(value) for each in found[-1].variables for value in each.items.values())
-                if size > _BYTES_MAX:
-                    break
+            if index <= want.known_index:
+                continue
+            if request.allow_stale and not self._has_run(want.alloc_id, request.node_id):
+                continue
+            answer = self._found(at, index, want, request.node_id)
+            found.append(answer)
+            size += sum(len(value) for variable in answer.variables for value in variable.items.values())
+            if size > _BYTES_MAX:
+                break
         return found
 
     def _has_run(self, alloc_id: str, node_id: str) -> bool:
@@ -170,6 +172,7 @@ class TemplateEndpoints:
                 return max(state.table_index("variables"), state.table_index("policies"))
 
     def _found(self, at: int, index: int, want: Want, node_id: str) -> Found:
+        """The present value of one source of a template. `at` is its position in the request."""
         state = self._context.state
         match want.kind:
             case SourceKind.SERVICE:
@@ -199,20 +202,21 @@ class TemplateEndpoints:
             case SourceKind.VARIABLES:
                 sealed = state.variables.below(want.name, want.namespace)
         alloc = state.alloc(want.alloc_id)
-        may = [
-            each for each in sealed if alloc is not None and self._may_read(alloc, node_id, want.task, each)
-        ]
+        readable = []
+        if alloc is not None:
+            readable = [each for each in sealed if self._may_read(alloc, node_id, want.task, each)]
         # a task must not learn which variables exist in another namespace
         is_own = alloc is None or alloc.namespace == want.namespace
-        is_refused = want.kind == SourceKind.VARIABLE and len(may) < len(sealed) and is_own
+        is_refused = want.kind == SourceKind.VARIABLE and len(readable) < len(sealed) and is_own
+        shared_with: tuple[str, ...] = ()
+        if is_refused and alloc is not None and runs_on(alloc, node_id):
+            shared_with = sealed[0].jobs
         return Found(
             at=at,
             index=index,
-            variables=tuple(map(self._encrypter.open, may)),
+            variables=tuple(map(self._encrypter.open, readable)),
             is_refused=is_refused,
-            shared_with=sealed[0].jobs
-            if is_refused and alloc is not None and runs_on(alloc, node_id)
-            else (),
+            shared_with=shared_with,
         )
 
     def _readable(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
@@ -235,7 +239,7 @@ class TemplateEndpoints:
             return False
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may
-        own = (job.parent_id if job is not None else "") or alloc.job_id
+        own = job.parent_id if job is not None and job.parent_id else alloc.job_id
         workload = Workload(namespace=alloc.namespace, job_id=own, group=alloc.task_group, task=task)
         rights = self._acl.of_task(workload)
         if rights.has_variable("read-variables", *variable.key, variable.jobs):

@@ -44,7 +44,8 @@ class UsageEndpoints:
     @handles(api.JOB_USAGE)
     async def job(self, request: api.JobUsageQuery, call: Call) -> api.UsageResponse:
         """One series for each task. Raises: InvalidInput."""
-        state, job = self._context.state, call.target
+        state = self._context.state
+        job = call.target
         since, until, now = self._times(request.period or DAY_S, request.until)
         window = Window.of(max(since, history.began(state, job, request.alloc)), until, now)
         asked = replace(_about(job, window), group=request.group, task=request.task, alloc=request.alloc)
@@ -58,16 +59,17 @@ class UsageEndpoints:
 
     @handles(api.FAILURE_USAGE)
     async def failure(self, request: api.FailureUsageQuery, call: Call) -> api.UsageResponse:
-        """In steps of seconds; by the minute if the node has not seen the run end. Raises: NotFound."""
-        state, namespace = self._context.state, namespace_of(request.namespace)
+        """The usage of a task before it failed: by the second, or by the minute if its node has not seen the end.
+
+        Raises: NotFound.
+        """
+        state = self._context.state
+        namespace = namespace_of(request.namespace)
         job = state.job(namespace, request.id)
-        job_id = (job and job.parent_id) or request.id
+        job_id = job.parent_id if job is not None and job.parent_id else request.id
         row = state.table("failures").get((namespace, job_id))
-        alike = [
-            each
-            for each in (row.failures if row else ())
-            if (each.alloc_id, each.task) == (request.alloc, request.task)
-        ]
+        failures = row.failures if row is not None else ()
+        alike = [each for each in failures if each.alloc_id == request.alloc and each.task == request.task]
         if not alike or not request.alloc:
             raise NotFound(
                 f"job {request.id!r} has no failure of task {request.task!r} in allocation {request.alloc!r}"
@@ -87,25 +89,26 @@ class UsageEndpoints:
         """The whole machine, with the failures of the jobs that the caller may read. Raises: InvalidInput."""
         since, until, _ = self._times(request.period or DAY_S, request.until)
         node_id = call.target.id
-        marks = [
-            replace(mark, text=f"{row.job_id}: {mark.text}", group="", task="")
-            for row in self._context.state.table("failures").values()
-            if call.rights.has("read-job", row.namespace)
-            for mark in history.failure_marks(
-                (each for each in row.failures if each.node_id == node_id), with_first=False
-            )
-        ]
+        marks = []
+        for row in self._context.state.table("failures").values():
+            if not call.rights.has("read-job", row.namespace):
+                continue
+            on_node = (failure for failure in row.failures if failure.node_id == node_id)
+            for mark in history.failure_marks(on_node, with_first=False):
+                marks.append(replace(mark, text=f"{row.job_id}: {mark.text}", group="", task=""))
         asked = api.ReadUsageRequest(id="", since=since, until=until + 1)
         return self._response(*await self._gather([node_id], asked, call), marks)
 
     @handles(ROUTE_USAGE)
     async def route(self, request: RouteUsageQuery, call: Call) -> RouteUsageResponse:
         """The sum over the ingress nodes. Raises: InvalidInput."""
-        state, routes = self._context.state, self._leader().routes
+        state = self._context.state
+        routes = self._leader().routes
         since, until, now = self._times(request.period or DAY_S, 0)
         ui = state.routes.settings.ui
         is_ui = ui is not None and ui.id == request.route and call.rights.has("operator:read")
         namespace = "" if is_ui else namespace_of(request.namespace)
+        # a new namespace does not see the requests of a deleted one with its name
         deleted = state.table("deleted_namespaces").get(namespace)
         hidden_until = deleted.day_ns // NS_PER_S if deleted else 0
         window = Window.of(max(since, hidden_until), until, now)
@@ -113,20 +116,18 @@ class UsageEndpoints:
         nodes = [each.id for each, _ in routes.nodes() if routes.is_approved(each)]
         found, missing = await self._gather(nodes, replace(asked, **window._asdict()), call)
         # a young route gets a finer chart, unless that would wait for a node again
-        if (
-            found.tasks
-            and not missing
-            and (finer := Window.of(found.tasks[0].first, until, now)).step < window.step
-        ):
-            window, (found, missing) = (
-                finer,
-                await self._gather(nodes, replace(asked, **finer._asdict()), call),
-            )
+        if found.tasks and not missing:
+            finer = Window.of(found.tasks[0].first, until, now)
+            if finer.step < window.step:
+                window = finer
+                found, missing = await self._gather(nodes, replace(asked, **window._asdict()), call)
+        buckets = found.tasks[0].buckets if found.tasks else {}
         points = []
-        for time, bucket in sorted(found.tasks[0].buckets.items()) if found.tasks else ():
+        for time, bucket in sorted(buckets.items()):
             if time <= hidden_until:
                 continue
-            each, seconds = Requests(*bucket[: len(Requests._fields)]), max(3, min(window.step, now - time))
+            each = Requests(*bucket[: len(Requests._fields)])
+            seconds = max(3, min(window.step, now - time))
             points.append(
                 RoutePoint(
                     time=time,
@@ -144,7 +145,8 @@ class UsageEndpoints:
     @handles(api.JOB_RECOMMEND)
     async def recommend(self, request: api.PeriodQuery, call: Call) -> api.RecommendResponse:
         """A size for each task of the job's latest version. Raises: InvalidInput."""
-        state, job = self._context.state, call.target
+        state = self._context.state
+        job = call.target
         since, until, _ = self._times(request.period or HISTORY_S, 0)
         since = max(since, history.began(state, job))
         # later buckets count too, in case a node's clock is ahead
@@ -153,20 +155,18 @@ class UsageEndpoints:
         running = {name: each.running for name, each in state.summary(*job.key).summary.items()}
         found, missing = await self._gather(history.nodes_of(state, job, since), asked, call)
         known = {(each.group, each.task): each for each in found.tasks}
-        tasks = tuple(
-            recommend(
-                task,
-                known.get((group.name, task.name), api.TaskHistory(group=group.name)),
-                [each for each in failures if (each.group, each.task) == (group.name, task.name)],
-                running.get(group.name, 0) if is_system(job) else group.count,
-                is_complete=not missing,
-                ends=job.ends(group) or bool(task.lifecycle and not task.lifecycle.sidecar),
-            )
-            for group in job.task_groups
-            for task in group.tasks
-        )
+        tasks = []
+        for group in job.task_groups:
+            count = running.get(group.name, 0) if is_system(job) else group.count
+            for task in group.tasks:
+                usage = known.get((group.name, task.name), api.TaskHistory(group=group.name))
+                own_failures = [
+                    each for each in failures if (each.group, each.task) == (group.name, task.name)
+                ]
+                ends = job.ends(group) or bool(task.lifecycle and not task.lifecycle.sidecar)
+                tasks.append(recommend(task, usage, own_failures, count, is_complete=not missing, ends=ends))
         return api.RecommendResponse(
-            index=state.index, namespace=job.namespace, job_id=job.id, tasks=tasks, missing=missing
+            index=state.index, namespace=job.namespace, job_id=job.id, tasks=tuple(tasks), missing=missing
         )
 
     def _times(self, period: int, until: int) -> tuple[int, int, int]:
@@ -227,14 +227,12 @@ class UsageEndpoints:
                 for _ in node_ids[:_AT_ONCE]:
                     scope.spawn(work(), "ask")
                 await scope.drain()
-        missing = tuple(
-            api.MissingNode(
-                id=id_, name=node.name if (node := self._context.state.node(id_)) else id_[:8], reason=why
-            )
-            for id_, why in problems.items()
-            if why
-        )
+        missing = tuple(self._missing(id_, problem) for id_, problem in problems.items() if problem)
         return replace(latest, tasks=tuple(tasks[key] for key in sorted(tasks))), missing
+
+    def _missing(self, node_id: str, reason: str) -> api.MissingNode:
+        node = self._context.state.node(node_id)
+        return api.MissingNode(id=node_id, name=node.name if node else node_id[:8], reason=reason)
 
     async def _ask(self, node_id: str, asked: api.ReadUsageRequest, call: Call) -> api.ReadUsageResponse:
         node = self._context.state.node(node_id)

@@ -43,7 +43,8 @@ class VariableEndpoints:
     @handles(api.VARIABLE_LIST)
     async def list(self, request: Query, call: Call) -> api.VariableListResponse:
         """The variables of a namespace, or of all of them (`*`), without their items."""
-        state, wanted = self._context.state, namespace_of(request.namespace)
+        state = self._context.state
+        wanted = namespace_of(request.namespace)
         if call.rights.has_any(wanted) or call.rights.has(
             "list-variables", variable_name(wanted, request.prefix)
         ):
@@ -66,7 +67,8 @@ class VariableEndpoints:
     @handles(api.VARIABLE_GET)
     async def get(self, request: api.VariableGetRequest, call: Call) -> api.VariableGetResponse:
         """One variable with its items."""
-        namespace, path = namespace_of(request.namespace), check_path(request.path)
+        namespace = namespace_of(request.namespace)
+        path = check_path(request.path)
         variables = self._context.state.variables
 
         def read() -> api.VariableGetResponse:
@@ -96,7 +98,7 @@ class VariableEndpoints:
     async def _sealed(
         self, request: api.VariablePutRequest | api.VariableAcquireRequest, jobs: tuple[str, ...] = ()
     ) -> SealedVariable:
-        """Raises: InvalidInput."""
+        """Check and encrypt the variable of a request. Raises: InvalidInput."""
         check_items(request.items)
         variable = Variable(
             namespace=namespace_of(request.namespace),
@@ -165,7 +167,8 @@ class VariableEndpoints:
     async def renew(self, request: api.VariableRenewRequest, call: Call) -> api.VariableWriteResponse:
         """Keep a lock. Raises: NotFound, Conflict."""
         lock_id = require(request.lock_id, "the id of the lock")
-        state, key = self._context.state, (namespace_of(request.namespace), check_path(request.path))
+        state = self._context.state
+        key = (namespace_of(request.namespace), check_path(request.path))
         self._leader().locks.renew(*key, lock_id)
         stored = state.variables.get(*key)
         return api.VariableWriteResponse(index=state.index, variable=stored.stub if stored else None)

@@ -47,7 +47,7 @@ class VaultEndpoints:
     @handles(api.VAULT_REVOKE)
     async def revoke(self, request: api.VaultGrantRequest, call: Call) -> api.Empty:
         """Remove the grants that match. Raises: NotFound, when there are none."""
-        path = request.path and rules.granted_path(request.path)
+        path = rules.granted_path(request.path) if request.path else ""
         names = [*map(rules.granted_name, request.names)]
         removed = tuple(
             each
@@ -85,14 +85,16 @@ class VaultEndpoints:
     async def issue(self, request: api.IssueRequest, call: Call) -> api.IssueResponse:
         """A certificate for a task that the node runs. Raises: InvalidInput, PermissionDenied."""
         await self._context.catch_up(request.state_index)
-        state, path = self._context.state, request.path
+        state = self._context.state
+        path = request.path
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
         task = group.task(request.task) if group is not None else None
         if job is None or task is None or task.vault is None:
             raise PermissionDenied(f"allocation {alloc.id} has no task {request.task!r} with a vault block")
-        names, job_id = rules.certified_names(request.arguments), job.parent_id or job.id
+        names = rules.certified_names(request.arguments)
+        job_id = job.parent_id or job.id
         grants = grants_for(self._grants(), task.vault, job.namespace, job_id)
         if lacking := not_granted(grants, path, names_of(request.arguments)):
             command = grant_command(task.vault, job.namespace, job_id, path, lacking)
