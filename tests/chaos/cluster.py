@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import partialmethod
+from functools import partial, partialmethod
 from pathlib import Path
 from typing import Any
 
@@ -57,6 +57,7 @@ class Cluster:
         cleanup.callback(shutil.rmtree, self.share)
         self.machines = [Machine(number, WORK, cgroup, installation, firewall) for number in network.MACHINES]
         cleanup.callback(at_once, Machine.remove, self.machines)
+        self._new_spare = partial(Machine, len(self.machines) + 1, WORK, cgroup, installation, firewall)
         #: whose machine a fault or a drain strikes: a job, or "leader".
         self.target = "db"
         #: the operator types no command on these machines.
@@ -139,6 +140,16 @@ class Cluster:
             machine.run("sh", "-c", FIREWALLS[machine.firewall][1])
         for libc in ("glibc", "musl"):
             machine.run("docker", "import", f"{libc}.tar", f"notes:{libc}")
+
+    @contextmanager
+    def spare_machine(self) -> Iterator[Machine]:
+        """A fourth machine, which is prepared like the others, but is in no cluster."""
+        machine = self._new_spare()
+        try:
+            self._prepare(machine)
+            yield machine
+        finally:
+            machine.remove()
 
     def _form(self) -> None:
         first, *others = self.machines

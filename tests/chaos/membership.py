@@ -33,7 +33,7 @@ def shrink_and_grow(cluster: Cluster) -> None:
         audits.rows(cluster)
         _expect_servers(cluster, 1)
         for machine in others:
-            _join(cluster, machine)
+            join(cluster, machine)
     _expect_servers(cluster, 3)
 
 
@@ -51,7 +51,7 @@ def replace_dead(cluster: Cluster) -> None:
             pause(20)
             _expect_servers(cluster, 2)
             _uninstall(cluster, machine)
-        _join(cluster, machine)
+        join(cluster, machine)
     _expect_servers(cluster, 3)
 
 
@@ -76,7 +76,7 @@ def _uninstall(cluster: Cluster, machine: Machine) -> None:
         cluster.timeline.report(3, "left-behind", machine.name, each)
 
 
-def _join(cluster: Cluster, machine: Machine) -> None:
+def join(cluster: Cluster, machine: Machine) -> None:
     with cluster.operation("join", machine):
         machine.run("install", "-D", "--target-directory=/etc/encamp", "local.hcl")
         token = cluster.encamp("cluster token -role server -ingress").split()[-1]

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, membership, operations
+from tests.chaos import endurance, faults, membership, operations, recipes
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "worker", "leader")
@@ -63,7 +63,12 @@ ENDURANCE = {
         _EVERYTHING, endurance.power_cuts, endurance.damaged_files, endurance.new_address, endurance.overload
     ),
 }
-ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | _actions("", operations.quiet)
+RECIPES = {
+    **_actions(_EVERYTHING, recipes.patch_all, recipes.off_and_on, recipes.change_address),
+    **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
+    **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse),
+}
+ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 
 
 @dataclass(frozen=True)

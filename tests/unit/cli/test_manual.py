@@ -24,6 +24,7 @@ PAGES = (
     "install.md",
     "logs.md",
     "manual-setup.md",
+    "operations.md",
     "outages.md",
     "recovery.md",
     "simulate.md",
@@ -44,9 +45,9 @@ def blocks(language: str) -> list[tuple[str, str]]:
 
 
 def shell_lines() -> list[str]:
-    return sorted(
-        {line for _, text in blocks("shell") for line in text.splitlines() if line.startswith("encamp ")}
-    )
+    lines = {line for _, text in blocks("shell") for line in text.splitlines() if line.startswith("encamp ")}
+    lines.update(re.findall(r"(?m)^ *m\d# (encamp .*)", (MANUAL / "operations.md").read_text()))
+    return sorted(lines)
 
 
 @pytest.mark.parametrize("line", shell_lines())
