@@ -23,9 +23,9 @@ _DIFFERENCES = {
     "uninstall": "uninstall -keep-program",
 }
 #: the commands that the page says to repeat.
-_REPEATED = ("encamp cluster status", "encamp node status", "encamp exec")
+_REPEATED = ("encamp cluster status", "encamp node status", "encamp job status", "encamp exec")
 _JOIN_TOKEN = "encamp-token-..."
-_ID = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f-]{27})?\b")
+_ID_OR_TIME = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f-]{27})?\b|\d{4}-\d\d-\d\dT\S+")
 
 
 @dataclass
@@ -58,7 +58,7 @@ def _commands(block: str) -> list[Command]:
 
 
 def _comparable(text: str) -> str:
-    return " ".join(_ID.sub("ID", text).split())
+    return " ".join(_ID_OR_TIME.sub("*", text).split())
 
 
 class Reader:
