@@ -161,7 +161,12 @@ class BackupPolicy(Wire, frozen=True, kw_only=True):
     @property
     def capabilities(self) -> list[str]:
         """What a caller needs to set it, or to take such a backup."""
-        return ["alloc-exec"] * bool(self.before) + ["alloc-lifecycle"] * self.stop_tasks
+        needed = []
+        if self.before:
+            needed.append("alloc-exec")
+        if self.stop_tasks:
+            needed.append("alloc-lifecycle")
+        return needed
 
 
 class DynamicVolume(Wire, frozen=True, kw_only=True):
@@ -233,13 +238,17 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     @property
     def step_to_perform(self) -> Step | None:
         """The current step, if it waits for this record's node."""
-        operation, step = self.operation, self.step
+        operation = self.operation
+        step = self.step
         if operation is None or step is None or operation.is_step_done:
             return None
         if operation.performer and step.uses_restic:
             is_ours = operation.performer == self.id
+        elif step in (Step.COPY, Step.SYNC, Step.RESTORE):
+            # these steps fill the copy
+            is_ours = bool(self.copy_of)
         else:
-            is_ours = bool(self.copy_of) == (step in (Step.COPY, Step.SYNC, Step.RESTORE))
+            is_ours = not self.copy_of
         return step if is_ours else None
 
     @property
@@ -273,6 +282,9 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
         assert self.operation is not None
         return replace(self, operation=replace(self.operation, **changes))
 
+    def is_copy_of(self, volume: "DynamicVolume") -> bool:
+        return self.copy_of == volume.name and self.namespace == volume.namespace
+
     def offers(self, request: VolumeRequest) -> bool:
         """True when the volume supports the requested modes."""
         return modes(request) in self.capabilities
@@ -281,8 +293,10 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
 def node_changes(stored: DynamicVolume, wanted: DynamicVolume) -> list[str]:
     """The fields for which a volume needs a new revision. A file with a backup block may leave the others out."""
     names = ("capabilities", "parameters", "requested_capacity_min_bytes", "requested_capacity_max_bytes")
-    given = (each for each in names if getattr(wanted, each) or not (stored.backup or wanted.backup))
-    return [each for each in given if getattr(stored, each) != getattr(wanted, each)]
+    differing = [name for name in names if getattr(stored, name) != getattr(wanted, name)]
+    if stored.backup or wanted.backup:
+        return [name for name in differing if getattr(wanted, name)]
+    return differing
 
 
 class VolumeOutcome(Wire, frozen=True, kw_only=True):
@@ -427,24 +441,25 @@ def source_of(request: VolumeRequest, index: int) -> str:
 def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -> list[Binding]:
     """The bindings that a group must obey: its own, or else those of a removed group, which may have been renamed."""
     requests = [each for each in requests_of(job.id, group) if each.binds]
-    found: dict[tuple[int, str], list[Binding]] = {}
-    for each in bindings:
-        is_used = (
-            any(source_of(one, each.index) == each.volume for one in requests)
-            if each.volume
-            else group.sticky_node
-        )
-        if is_used and (each.group == group.name or job.group(each.group) is None):
-            found.setdefault((each.index, each.volume), []).append(each)
-    return [min(same, key=lambda each: each.group != group.name) for same in found.values()]
+    by_index_and_volume: dict[tuple[int, str], list[Binding]] = {}
+    for binding in bindings:
+        if binding.volume:
+            is_used = any(source_of(request, binding.index) == binding.volume for request in requests)
+        else:
+            is_used = group.sticky_node
+        if is_used and (binding.group == group.name or job.group(binding.group) is None):
+            by_index_and_volume.setdefault((binding.index, binding.volume), []).append(binding)
+
+    def own_first(binding: Binding) -> int:
+        return 0 if binding.group == group.name else 1
+
+    return [min(candidates, key=own_first) for candidates in by_index_and_volume.values()]
 
 
 def shut_out(request: VolumeRequest, key: tuple[str, str, str], writers: tuple[VolumeWriter, ...]) -> bool:
     """True when another group writes to the volume, and one of the two requires to be the only writer."""
     if request.read_only:
         return False
-    single = modes(request)[0] == SINGLE_WRITER
-    return any(
-        (single or writer.exclusive) and (writer.namespace, writer.job_id, writer.task_group) != key
-        for writer in writers
-    )
+    access_mode, _ = modes(request)
+    others = (writer for writer in writers if (writer.namespace, writer.job_id, writer.task_group) != key)
+    return any(access_mode == SINGLE_WRITER or other.exclusive for other in others)

@@ -58,10 +58,10 @@ class Volumes:
 
     def to_drain(self, node_id: str) -> list[DynamicVolume]:
         """The volumes that a drain moves: not registered directories, nor one of many that no job is bound to."""
-        rows = [each for each in self.all() if not each.copy_of and each.state != DELETING]
-        counts = Counter(each.key[:2] for each in rows)
-        own = (each for each in rows if each.node_id == node_id and each.plugin_id)
-        return [each for each in own if counts[each.key[:2]] == 1 or self.bound_jobs(each)]
+        rows = [row for row in self.all() if not row.copy_of and row.state != DELETING]
+        counts = Counter((row.namespace, row.name) for row in rows)
+        movable = (row for row in rows if row.node_id == node_id and row.plugin_id)
+        return [row for row in movable if counts[row.namespace, row.name] == 1 or self.bound_jobs(row)]
 
     def find(self, prefix: str) -> list[DynamicVolume]:
         """The volumes whose ids begin like this."""
@@ -88,18 +88,19 @@ class Volumes:
 
     def users(self, volumes: Sequence[DynamicVolume], *, leaving: bool) -> list[Allocation]:
         """The allocations that must stop. If the volumes are `leaving` their node, colocated jobs stop whole."""
-        found = {alloc.id: alloc for volume in volumes for alloc, _ in self.uses(volume)}
-        for volume in volumes if leaving else ():
-            for alloc in self._tables.allocs.by_node(volume.node_id):
-                job = self._tables.jobs.get((alloc.namespace, alloc.job_id))
-                if (
-                    job is not None
-                    and job.colocate
-                    and not alloc.client_terminal
-                    and volume.id in {each.id for each in self.of_job(job)}
-                ):
-                    found[alloc.id] = alloc
-        return [found[alloc_id] for alloc_id in sorted(found)]
+        users = {alloc.id: alloc for volume in volumes for alloc, _ in self.uses(volume)}
+        if leaving:
+            users |= {alloc.id: alloc for volume in volumes for alloc in self._colocated_with(volume)}
+        return [users[alloc_id] for alloc_id in sorted(users)]
+
+    def _colocated_with(self, volume: DynamicVolume) -> Iterator[Allocation]:
+        """The allocations on a volume's node whose job has `colocate`, and refers to the volume in any group."""
+        for alloc in self._tables.allocs.by_node(volume.node_id):
+            job = self._tables.jobs.get((alloc.namespace, alloc.job_id))
+            if job is None or not job.colocate or alloc.client_terminal:
+                continue
+            if any(used.id == volume.id for used in self.of_job(job)):
+                yield alloc
 
     def in_operation(self, operation_id: str) -> list[DynamicVolume]:
         """The records of an operation that has not ended."""
@@ -113,7 +114,7 @@ class Volumes:
 
     @property
     def writer(self) -> BackupWriter:
-        """It is stored only when it differs from what the cluster's id says."""
+        """This cluster as a writer of backups. It is stored only when it differs from what the cluster's id says."""
         return self._tables.backup_writer.get("") or BackupWriter(id=self._tables.cluster_id[:8])
 
     def room_of_others(self, namespace: str = "", job_id: str = "") -> tuple[ReservedRoom, ...]:
@@ -135,7 +136,7 @@ class Volumes:
         if tables.feature_level < PAUSES_SINCE:
             return
         for row in tables.bindings.values():
-            away = [each for each in row.bindings if (node := tables.nodes.get(each.node_id)) and node.lost]
+            away = [binding for binding in row.bindings if self._is_node_lost(binding.node_id)]
             job = tables.jobs.get((row.namespace, row.job_id))
             if not away or job is None or job.stop:
                 continue
@@ -152,13 +153,20 @@ class Volumes:
                 ):
                     yield alloc
 
+    def _is_node_lost(self, node_id: str) -> bool:
+        node = self._tables.nodes.get(node_id)
+        return node is not None and node.lost
+
     def _newest_allocs(self, job: tuple[str, str]) -> Iterable[Allocation]:
-        """One for each name."""
+        """The newest of a job's allocations with each name."""
         allocs = self._tables.allocs.by_job(job, brief=True)
         return {each.name: each for each in sorted(allocs, key=lambda each: each.create_index)}.values()
 
     def bound_id(self, job: Job) -> str:
-        """Dispatched jobs share their parent's bindings, unless they had several volumes of a name to choose from."""
+        """The id under which a job has its bindings.
+
+        Dispatched jobs share their parent's, unless they had several volumes of a name to choose from.
+        """
         bindings = self._tables.bindings
         if not job.dispatched or self._tables.feature_level < PAUSES_SINCE or job.key in bindings:
             return bound_id(job)
@@ -189,16 +197,16 @@ class Volumes:
                 for request, volume in self.asked_for(job, group, alloc.node_id, alloc.index)
                 if request.binds
             ]
-            for name in names + [""] * group.sticky_node:
+            if group.sticky_node:
+                names.append("")  # the binding to host paths has no name
+            for name in names:
                 found[group.name, alloc.index, name] = Binding(
                     group=group.name, index=alloc.index, volume=name, node_id=alloc.node_id
                 )
         after = tuple(found.values())
-        return (
-            JobBindings(namespace=job.namespace, job_id=self.bound_id(job), bindings=after)
-            if after != before
-            else None
-        )
+        if after == before:
+            return None
+        return JobBindings(namespace=job.namespace, job_id=self.bound_id(job), bindings=after)
 
     def earlier_bindings(self) -> list[JobBindings]:
         """The bindings of the allocations that were placed before there were any. Running and newer ones win."""
@@ -206,14 +214,17 @@ class Volumes:
         for node_id in {each.node_id for each in self._tables.volumes.values()}:
             for alloc in self._tables.allocs.by_node(node_id):
                 by_job.setdefault((alloc.namespace, alloc.job_id), []).append(alloc)
-        rows = (
-            self.bound(
-                job, sorted(by_job[key], key=lambda each: (not each.terminal, each.create_index, each.id))
+        rows = []
+        for key in sorted(by_job):
+            job = self._tables.jobs.get(key)
+            if job is None:
+                continue
+            winners_last = sorted(
+                by_job[key], key=lambda alloc: (not alloc.terminal, alloc.create_index, alloc.id)
             )
-            for key in sorted(by_job)
-            if (job := self._tables.jobs.get(key)) is not None
-        )
-        return list(filter(None, rows))
+            if row := self.bound(job, winners_last):
+                rows.append(row)
+        return rows
 
     def in_use(self, volume: DynamicVolume) -> str:
         """Why the volume may not be changed now; "" when it may."""
@@ -232,20 +243,15 @@ class Volumes:
         """The volumes that the job's groups may refer to, on all nodes."""
         if not len(self._tables.volumes):
             return ()
-        names = {
-            (request.source or request.name, request.per_alloc)
-            for version in (job, *older)
-            for group in version.task_groups
-            for request in requests_of(job.id, group)
-        }
-        if not names:
+        groups = (group for version in (job, *older) for group in version.task_groups)
+        requests = [request for group in groups for request in requests_of(job.id, group)]
+        if not requests:
             return ()
-        return tuple(
-            row
-            for row in self.all()
-            if row.namespace == job.namespace
-            and ((row.name, False) in names or (row.name.rpartition("[")[0], True) in names)
-        )
+        names = {request.source or request.name for request in requests if not request.per_alloc}
+        # the volumes of these requests are named STEM[INDEX]
+        stems = {request.source or request.name for request in requests if request.per_alloc}
+        in_namespace = (row for row in self.all() if row.namespace == job.namespace)
+        return tuple(row for row in in_namespace if row.name in names or row.name.rpartition("[")[0] in stems)
 
     def writers(self, volume: DynamicVolume) -> tuple[VolumeWriter, ...]:
         """The groups that have it mounted read-write, until their allocations have ended on the node."""
@@ -271,11 +277,12 @@ class Volumes:
             if request.type == "csi" and self.csi.get((job.namespace, name)) is not None:
                 continue
             volume = self._tables.volumes.get((job.namespace, name, node_id))
-            if volume is not None and not (node is not None and name in node.host_volumes):
+            is_static = node is not None and name in node.host_volumes
+            if volume is not None and not is_static:
                 yield request, volume
 
     def group_of(self, alloc: Allocation) -> TaskGroup | None:
-        """In the version that the allocation runs."""
+        """The allocation's group, in the version of the job that it runs."""
         key = (alloc.namespace, alloc.job_id)
         latest = self._tables.jobs.get(key)
         old = self._tables.old_versions.get(key) or ()

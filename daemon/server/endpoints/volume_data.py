@@ -68,19 +68,21 @@ class VolumeDataEndpoints:
         return find_volume(self._context.state, request.namespace, request.id)
 
     def _node(self, text: str) -> Node | None:
-        """By name as well, because the owner of a volume may not be allowed to list nodes."""
-        named = [each for each in self._context.state.nodes() if each.name == text and not each.lost]
-        return None if not text else named[0] if len(named) == 1 else find(self._context.state, "node", text)
+        """The node with this name or id, if one is given. The owner of a volume may not be allowed to list ids."""
+        if not text:
+            return None
+        named = [node for node in self._context.state.nodes() if node.name == text and not node.lost]
+        if len(named) == 1:
+            return named[0]
+        by_id: Node = find(self._context.state, "node", text)
+        return by_id
 
     @handles(api.VOLUME_MOVE)
     async def move(self, request: api.VolumeMoveRequest, call: Call) -> Empty:
         """Begin a move. Raises: NotFound, Conflict."""
-        volumes = self._leader().volumes
-        return Empty(
-            index=await volumes.begin(
-                volumes.planner().move(self._volume(request), self._node(request.node_id))
-            )
-        )
+        controller = self._leader().volumes
+        plan = controller.planner().move(self._volume(request), self._node(request.node_id))
+        return Empty(index=await controller.begin(plan))
 
     @handles(api.VOLUME_BACKUP)
     async def back_up(self, request: api.VolumeBackupRequest, call: Call) -> Empty:
@@ -96,7 +98,8 @@ class VolumeDataEndpoints:
     @handles(api.VOLUME_RESTORE)
     async def restore(self, request: api.VolumeRestoreRequest, call: Call) -> Empty:
         """Begin a restore. Raises: NotFound, InvalidInput, Conflict."""
-        volume, controller = self._volume(request), self._leader().volumes
+        volume = self._volume(request)
+        controller = self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
         rows = {each.name: self._named(each.namespace, each.name, call) for each in volumes}
@@ -111,7 +114,8 @@ class VolumeDataEndpoints:
     @handles(api.VOLUME_ACCEPT)
     async def accept(self, request: api.VolumeWrite, call: Call) -> Empty:
         """Let jobs use a directory as it is. Raises: NotFound, InvalidInput, Conflict."""
-        state, volume = self._context.state, self._volume(request)
+        state = self._context.state
+        volume = self._volume(request)
         if volume.is_found and volume.state == READY:
             return Empty(index=await self._leader().volumes.switch(accepted_with(state, volume)))
         require_idle(state, volume, needs_data=False)
@@ -157,26 +161,27 @@ class VolumeDataEndpoints:
 
     @handles(api.VOLUME_RELEASE)
     async def release(self, request: api.ReleaseRequest, call: Call) -> Empty:
-        """Remove bindings. Raises: NotFound."""
-        context, key = self._context, (namespace_of(request.namespace), request.job_id)
+        """Remove a job's bindings to a volume, or to host paths. Raises: NotFound."""
+        context = self._context
+        namespace = namespace_of(request.namespace)
         bound_id = context.state.volumes.bound_id
-        if (named := context.state.job(*key)) is not None:
-            key = named.namespace, bound_id(named)
-        names = sorted({each.volume for each in context.state.volumes.bindings(*key)})
+        named = context.state.job(namespace, request.job_id)
+        job_id = bound_id(named) if named is not None else request.job_id
+        names = sorted({binding.volume for binding in context.state.volumes.bindings(namespace, job_id)})
         if request.volume not in names:
             known = ", ".join(each or "host paths" for each in names) or "nothing"
             raise NotFound(
-                f"job {key[1]!r} is not bound to {request.volume or 'host paths'}; it is bound to {known}"
+                f"job {job_id!r} is not bound to {request.volume or 'host paths'}; it is bound to {known}"
             )
         jobs = (
-            each
-            for each in context.state.jobs()
-            if (each.namespace, bound_id(each)) == key and not is_parent(each)
+            job
+            for job in context.state.jobs()
+            if job.namespace == namespace and bound_id(job) == job_id and not is_parent(job)
         )
         command = BindingsRelease(
             time_ns=context.clock.now_ns(),
-            namespace=key[0],
-            job_id=key[1],
+            namespace=namespace,
+            job_id=job_id,
             volume=request.volume,
             evaluations=tuple(
                 context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if job.status != JobStatus.DEAD
@@ -187,7 +192,10 @@ class VolumeDataEndpoints:
     # ---- repositories ----
 
     def _visible(self, call: Call) -> list[BackupRepository]:
-        """A namespace does not inherit the backups of an earlier one of its name. Management tokens see all."""
+        """The repositories, without those of deleted namespaces, which only management tokens see.
+
+        So a namespace does not inherit the backups of an earlier one of its name.
+        """
         state = self._context.state
 
         def is_own(row: BackupRepository) -> bool:
@@ -205,7 +213,8 @@ class VolumeDataEndpoints:
     @handles(api.REPOSITORY_LIST)
     async def repositories(self, request: Query, call: Call) -> api.RepositoryListResponse:
         """The repositories of a namespace, or of all of them (`*`), and those of the servers."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         check_namespace(state, request, call)
 
         def read() -> api.RepositoryListResponse:
@@ -226,8 +235,9 @@ class VolumeDataEndpoints:
 
     @handles(api.BACKUP_PASSWORD)
     async def password(self, request: api.NameWrite, call: Call) -> api.PasswordResponse:
-        """Also for a volume that was deleted. Raises: NotFound."""
-        if not (rows := self._named(namespace_of(request.namespace), request.name, call)):
+        """The passwords of a volume's repositories, even if the volume was deleted. Raises: NotFound."""
+        rows = self._named(namespace_of(request.namespace), request.name, call)
+        if not rows:
             raise NotFound(
                 f"no volume with the name {request.name!r} has backups; `encamp volume backups` lists all"
             )
@@ -244,7 +254,8 @@ class VolumeDataEndpoints:
     @handles(api.VOLUME_IMPORT)
     async def import_(self, request: api.VolumeWrite, call: Call) -> None:
         """Pass an archive on to the node."""
-        state, volume = self._context.state, self._volume(request)
+        state = self._context.state
+        volume = self._volume(request)
         require_idle(state, replace(volume, is_unfilled=False))
         if why := state.volumes.in_use(volume):
             raise Conflict(f'volume "{volume.name}" {why}')
@@ -283,17 +294,15 @@ class VolumeDataEndpoints:
 
     @handles(api.NODE_FETCH_FILES)
     async def fetch(self, request: api.FetchFilesRequest, call: Call) -> api.FilePage:
-        """Only for the destination of a move in progress. Raises: PermissionDenied."""
+        """Pass a page of a volume's files to the destination of its move in progress. Raises: PermissionDenied."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
         node = authenticate(state, request.node_id, request.secret_id)
         volume = state.volumes.get(request.namespace, request.name, request.source_node_id)
         move = volume.operation if volume is not None and volume.step else None
-        if (
-            volume is None
-            or move is None
-            or (move.id, move.kind, move.target_node_id) != (request.operation_id, MOVE, node.id)
-        ):
+        expected = (request.operation_id, MOVE, node.id)
+        is_moving_there = move is not None and (move.id, move.kind, move.target_node_id) == expected
+        if volume is None or not is_moving_there:
             raise PermissionDenied(f'volume "{request.name}" is not moving to node {node.name}')
         found: api.FilePage = await self._ask_node(api.READ_FILES, volume, call, query=request.query)
         return found
@@ -301,7 +310,8 @@ class VolumeDataEndpoints:
     @handles(api.NODE_REPORT_UNLISTED)
     async def report_unlisted(self, request: api.UnlistedVolumeRequest, call: Call) -> Empty:
         """List a volume again that a restored state lacks. Raises: InvalidInput, Unavailable."""
-        context, state = self._context, self._context.state
+        context = self._context
+        state = self._context.state
         await context.read_barrier()
         node = authenticate(state, request.node_id, request.secret_id)
         if request.listed_index >= state.restored_index or state.feature_level < PAUSES_SINCE:
@@ -313,17 +323,18 @@ class VolumeDataEndpoints:
     @handles(api.NODE_ADD_VOLUME)
     async def add_anonymous(self, request: api.AnonymousVolumeRequest, call: Call) -> Empty:
         """Store the volume in which a node keeps the anonymous volumes of a group. Raises: PermissionDenied."""
-        context, state = self._context, self._context.state
+        context = self._context
+        state = self._context.state
         await context.read_barrier()
-        node, alloc = authenticate(state, request.node_id, request.secret_id), state.alloc(request.alloc_id)
-        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version) if alloc else None
-        group = job.group(alloc.task_group) if job and alloc and alloc.node_id == node.id else None
-        if (
-            job is None
-            or group is None
-            or not group.keep_anonymous_volumes
-            or not VOLUME_ID.fullmatch(request.directory)
-        ):
+        node = authenticate(state, request.node_id, request.secret_id)
+        alloc = state.alloc(request.alloc_id)
+        job = None
+        group = None
+        if alloc is not None and alloc.node_id == node.id:
+            job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+            group = job.group(alloc.task_group) if job is not None else None
+        is_valid_directory = VOLUME_ID.fullmatch(request.directory)
+        if job is None or group is None or not group.keep_anonymous_volumes or not is_valid_directory:
             raise PermissionDenied(
                 f"allocation {request.alloc_id} keeps no anonymous volumes on node {node.name}"
             )
@@ -338,8 +349,7 @@ class VolumeDataEndpoints:
             capabilities=USUAL_CAPABILITIES,
             revision=1,
         )
-        if state.volumes.get(*volume.key) is None and all(
-            each.storage_id != request.directory for each in state.volumes.all()
-        ):
+        is_new = state.volumes.get(*volume.key) is None
+        if is_new and all(other.storage_id != request.directory for other in state.volumes.all()):
             await context.propose(VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,)))
         return Empty(index=state.index)

@@ -41,16 +41,20 @@ class VolumeStepEndpoints:
         raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
 
     def _day_of_step(self, record: DynamicVolume) -> int:
-        """The same in its grant and at its end."""
+        """The day on which the current step began, which is the same in its grant and at its end."""
         assert record.operation is not None
         return self._context.state.calendar.day_ns(record.operation.modify_time_ns) // DAY_NS
 
     @handles(api.NODE_BEGIN_STEP)
     async def begin_step(self, request: api.StepReport, call: Call) -> api.StepGrant:
-        """A node asks before it touches any data: it may know the step from a server that lags behind."""
+        """Confirm a step, and give the node what it needs for it.
+
+        A node asks before it touches any data, because it may know the step from a server that lags behind.
+        """
         record = await self._performing(request)
         assert record.operation is not None
-        state, access = self._context.state, self._repositories.access
+        state = self._context.state
+        access = self._repositories.access
         tasks: tuple[api.ArrivingTask, ...] = ()
         if request.step in (Step.COPY, Step.RESTORE):
             tasks = arriving_tasks(state, state.volumes.in_operation(request.operation_id))
@@ -69,9 +73,11 @@ class VolumeStepEndpoints:
 
     @handles(api.NODE_REPORT_STEP)
     async def report_step(self, request: api.StepReport, call: Call) -> Empty:
-        """Progress is kept in the leader's memory; only the end of a step is written to the log."""
+        """Keep a step's progress in the leader's memory, and write its end to the log."""
         record = await self._performing(request)
-        context, volumes, operation = self._context, self._leader().volumes, record.operation
+        context = self._context
+        volumes = self._leader().volumes
+        operation = record.operation
         assert operation is not None
         progress = volumes.progress.setdefault((request.operation_id, request.step), {})
         progress[record.id] = request.done_bytes, request.total_bytes
@@ -93,6 +99,7 @@ class VolumeStepEndpoints:
         return Empty(index=await volumes.end_step(record, request.step, error, warning=warning))
 
     async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
+        """Store the results of a step in which one record has run restic for all. Returns the last entry's index."""
         assert record.operation is not None
         members = Members(self._context.state, record)
         if report.step is Step.LIST and (why := members.vanished(report.listings)):
@@ -106,7 +113,8 @@ class VolumeStepEndpoints:
         for each in members.records:
             if each.storage_id in report.listings:
                 await self._store_listing(each, members.repository(each).key, report)
-        error, warning = report.error, report.warning
+        error = report.error
+        warning = report.warning
         snapshots: dict[str, str] = {}
         try:
             if not error and report.step in (Step.BACKUP, Step.PAUSED_BACKUP):

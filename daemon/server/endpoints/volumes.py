@@ -86,10 +86,16 @@ class VolumeEndpoints:
         if wanted.node_id:
             wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
         if stored is not None:
-            wanted = replace(wanted, backup=stored.backup) if request.keeps_backup else wanted
+            if request.keeps_backup:
+                wanted = replace(wanted, backup=stored.backup)
             if why := out_of_reach(state, stored):
                 raise Conflict(f'volume "{stored.name}" cannot be changed: {why}')
             return await self._write(changed(stored, wanted))
+        return await self._create(wanted, space, request)
+
+    async def _create(self, wanted: DynamicVolume, space: Namespace, request: api.VolumePutRequest) -> Empty:
+        """Choose a node for a new volume, and store it. Raises: InvalidInput, Conflict."""
+        state = self._context.state
         async with self._placing:
             if state.volumes.find(wanted.id):
                 return Empty(index=state.index)  # a copy of this request was here first
@@ -104,9 +110,8 @@ class VolumeEndpoints:
                     )
             if request.job_id and not wanted.node_id:
                 bindings = state.volumes.bindings(wanted.namespace, request.job_id)
-                wanted = replace(
-                    wanted, node_id=next((each.node_id for each in bindings if not each.volume), "")
-                )
+                host_path_nodes = (binding.node_id for binding in bindings if not binding.volume)
+                wanted = replace(wanted, node_id=next(host_path_nodes, ""))
             wanted = limited_volume(state, space, wanted)
             return await self._write(placed(state, wanted, may_choose=not request.needs_known_node))
 
@@ -135,9 +140,13 @@ class VolumeEndpoints:
         state = self._context.state
         node = authenticate(state, request.node_id, request.secret_id)
         for volume in state.volumes.find(request.id):
+            if volume.id != request.id or volume.node_id != node.id:
+                continue
             after = settled(volume, request.outcome)
-            if (volume.id, volume.node_id) == (request.id, node.id) and after != volume:
-                return await (self._forget(volume) if after is None else self._write(after))
+            if after is None:
+                return await self._forget(volume)
+            if after != volume:
+                return await self._write(after)
         return Empty(index=state.index)
 
     async def _write(self, volume: DynamicVolume) -> Empty:
@@ -151,8 +160,10 @@ class VolumeEndpoints:
         context = self._context
         # groups that waited for this volume may take another one now
         keys = sorted({(each.namespace, each.job_id) for each in context.state.volumes.claims_on(volume)})
-        jobs = filter(None, (context.state.job(*key) for key in keys))
-        evaluations = tuple(context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if not job.stop)
+        jobs = (context.state.job(*key) for key in keys)
+        evaluations = tuple(
+            context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if job is not None and not job.stop
+        )
         command = VolumesForget(
             time_ns=context.clock.now_ns(), volume_ids=(volume.id,), evaluations=evaluations
         )
@@ -161,7 +172,8 @@ class VolumeEndpoints:
     @handles(api.VOLUME_LIST)
     async def list(self, request: Query, call: Call) -> api.VolumeListResponse:
         """The volumes of a namespace, or of all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         check_namespace(state, request, call)
 
         def read() -> api.VolumeListResponse:
@@ -188,6 +200,7 @@ class VolumeEndpoints:
         )
 
     def _is_unheard(self, node: Node) -> bool:
+        """Whether this server has no recent heartbeat that proves the node to be alive."""
         try:
             heartbeats = self._leader().nodes.heartbeats
         except NotLeader:
@@ -227,11 +240,7 @@ class VolumeEndpoints:
             volume = find_volume(state, request.namespace, request.id)
             operation_id = volume.operation.id if volume.operation else ""
             parts = self._progress(operation_id, volume)
-            copies = (
-                each
-                for each in state.volumes.all()
-                if (each.namespace, each.copy_of) == volume.key[:2] and each.superseded_by
-            )
+            copies = (each for each in state.volumes.all() if each.is_copy_of(volume) and each.superseded_by)
             row = stored_repository(state, volume)
             return api.VolumeResponse(
                 bound_jobs=tuple(state.volumes.bound_jobs(volume)),
@@ -257,7 +266,8 @@ class VolumeEndpoints:
     @handles(api.CLAIM_LIST)
     async def claims(self, request: api.ClaimListRequest, call: Call) -> api.ClaimListResponse:
         """The claims in a namespace, or in all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
+        state = self._context.state
+        is_listed = listed(request, call)
         check_namespace(state, request, call)
 
         def read() -> api.ClaimListResponse:
@@ -288,12 +298,12 @@ class VolumeEndpoints:
     @handles(api.CLAIM_DELETE)
     async def delete_claim(self, request: api.ClaimDeleteRequest, call: Call) -> Empty:
         """Remove a claim. Raises: NotFound, Conflict."""
-        context, wanted = self._context, (namespace_of(request.namespace), request.id)
-        claim = next(
-            (each for each in context.state.volumes.all_claims() if (each.namespace, each.id) == wanted), None
-        )
+        context = self._context
+        namespace = namespace_of(request.namespace)
+        in_namespace = (claim for claim in context.state.volumes.all_claims() if claim.namespace == namespace)
+        claim = next((claim for claim in in_namespace if claim.id == request.id), None)
         if claim is None:
-            raise NotFound(f"no claim in namespace {wanted[0]!r} has the id {request.id[:64]!r}")
+            raise NotFound(f"no claim in namespace {namespace!r} has the id {request.id[:64]!r}")
         # a group that waited for the claimed volume may take another one now
         job = context.state.job(claim.namespace, claim.job_id)
         evaluations = (context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else ()
@@ -312,18 +322,18 @@ class VolumeEndpoints:
         return ()
 
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
+        """The record for users: its `state` is its status, and reflects the problems of its node."""
         node = self._context.state.node(volume.node_id)
         problem = node.attributes.get(VOLUME_PROBLEM + volume.host_path) if node is not None else None
         # in the other states, a description means that the node has failed to carry out a change
         if problem and volume.state == READY:
             volume = replace(volume, state=UNAVAILABLE, state_description=problem)
         why = out_of_reach(self._context.state, volume)
-        state = volume.status if volume.state == DELETING or volume.copy_of else UNAVAILABLE
-        return (
-            replace(volume, state=state, state_description=why)
-            if why
-            else replace(volume, state=volume.status)
-        )
+        if not why:
+            return replace(volume, state=volume.status)
+        if volume.state == DELETING or volume.copy_of:
+            return replace(volume, state=volume.status, state_description=why)
+        return replace(volume, state=UNAVAILABLE, state_description=why)
 
 
 def _check_may_mount(space: Namespace, call: Call) -> None:

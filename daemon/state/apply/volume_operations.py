@@ -55,15 +55,17 @@ def apply_begin(draft: Draft, command: VolumeOperationBegin) -> None:
 
 
 def _with_previous(draft: Draft, volume: DynamicVolume) -> DynamicVolume:
+    """The record of a new operation, with the result of the one before it."""
     stored = draft.tables.volumes.get(volume.key)
-    if stored is None or (last := stored.operation) is None or draft.tables.feature_level < PAUSES_SINCE:
+    if stored is None or stored.operation is None or draft.tables.feature_level < PAUSES_SINCE:
         return volume
+    last = stored.operation
     result = OperationResult(id=last.id, error=last.error, warning=last.warning, snapshot=last.snapshot)
     return volume.operating(previous=result)
 
 
 def _are_current(draft: Draft, volumes: Sequence[DynamicVolume]) -> bool:
-    """If not, the result of the entry says so."""
+    """Whether no record has changed since it was read. Otherwise the entry's result becomes a Conflict."""
     for volume in volumes:
         stored = draft.tables.volumes.get(volume.key)
         if volume.modify_index != (stored.modify_index if stored is not None else 0):
@@ -106,27 +108,32 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         fail(draft, records, command.error)
         concerns_users = was_offline
     else:
-        records = [
-            each.operating(is_step_done=True) if each.id == command.volume_id else each for each in records
-        ]
-        if command.snapshots:
-            records = [
-                each.operating(snapshot=command.snapshots[each.copy_of or each.name]) for each in records
-            ]
-        if command.warning:
-            records = [each.operating(warning=command.warning) for each in records]
+        records = [_with_result(record, command) for record in records]
         if command.awaits_budget:
             for record in records:
                 draft.upsert(draft.tables.volumes, record)
             return
         concerns_users = _advance(draft, records)
-    for evaluation in command.evaluations if concerns_users else ():
-        draft.put_eval(evaluation)
+    if concerns_users:
+        for evaluation in command.evaluations:
+            draft.put_eval(evaluation)
+
+
+def _with_result(record: DynamicVolume, command: VolumeStepEnd) -> DynamicVolume:
+    """A record of the operation, with what a successful step has reported."""
+    if record.id == command.volume_id:
+        record = record.operating(is_step_done=True)
+    if command.snapshots:
+        record = record.operating(snapshot=command.snapshots[record.copy_of or record.name])
+    if command.warning:
+        record = record.operating(warning=command.warning)
+    return record
 
 
 def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
     """Begin the next step if this one is complete. Returns whether the users were stopped, or may start again."""
-    operation, was_offline = records[0].operation, records[0].is_offline
+    operation = records[0].operation
+    was_offline = records[0].is_offline
     assert operation is not None
     if not any(each.step_to_perform for each in records):
         steps = operation.steps[1:]
@@ -135,7 +142,7 @@ def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
             fail(draft, records, f'another volume "{taken}" was created on the destination meanwhile')
             return True
         stopped: set[str] = set()
-        if is_switch or steps[:1] == (Step.STOP,):
+        if is_switch or (steps and steps[0] == Step.STOP):
             stopped = _stop_users(draft, records, operation, is_switch=is_switch)
         jobs = tuple(sorted({*operation.jobs, *stopped}))
         records = [
@@ -164,9 +171,13 @@ def fail(draft: Draft, records: Sequence[DynamicVolume], error: str) -> None:
 
 
 def _taken_name(draft: Draft, records: list[DynamicVolume]) -> str:
-    own = {each.key for each in records}
-    keys = ((each.namespace, each.copy_of, each.node_id) for each in records if each.copy_of)
-    return next((key[1] for key in keys if key not in own and key in draft.tables.volumes), "")
+    """A name that a copy is about to take, but that an unrelated volume on its node has; or ""."""
+    own = {record.key for record in records}
+    for record in records:
+        future_key = (record.namespace, record.copy_of, record.node_id)
+        if record.copy_of and future_key not in own and future_key in draft.tables.volumes:
+            return record.copy_of
+    return ""
 
 
 def _stop_users(
@@ -188,7 +199,9 @@ def _stop_users(
 
 
 def _end(draft: Draft, user: Allocation) -> None:
-    if (before := draft.tables.allocs.bare(user.id)) is not None and not before.server_terminal:
+    """Stop an allocation for a volume operation, unless it is stopped already."""
+    before = draft.tables.allocs.bare(user.id)
+    if before is not None and not before.server_terminal:
         after = replace(
             before,
             desired_status=DesiredStatus.STOP,
@@ -202,10 +215,13 @@ def _end(draft: Draft, user: Allocation) -> None:
 
 
 def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
-    table, by_name = draft.tables.volumes, {each.name: each for each in records}
-    for each in records:
-        draft.remove(table, each.key)
-    for copy in (each for each in records if each.copy_of):
+    """Give each copy the name and id of its volume, and keep the old directory as a superseded copy."""
+    table = draft.tables.volumes
+    by_name = {record.name: record for record in records}
+    for record in records:
+        draft.remove(table, record.key)
+    copies = [record for record in records if record.copy_of]
+    for copy in copies:
         old = by_name[copy.copy_of]
         # above both, so that a late report about one directory is never taken for the other
         revision = max(old.revision, copy.revision) + 1
@@ -230,14 +246,21 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
         )
         if old.is_unfilled and old.state == READY:
             superseded = replace(superseded, state=DELETING)
-        for each in (current, superseded):
-            draft.put(table, replace(each, revision=revision, modify_index=draft.index))
-        for row in [each for each in draft.tables.bindings.values() if each.namespace == old.namespace]:
-            moved = tuple(
-                replace(each, node_id=copy.node_id) if each.is_to(old) else each for each in row.bindings
-            )
-            if moved != row.bindings:
-                draft.put(draft.tables.bindings, replace(row, bindings=moved))
+        for record in (current, superseded):
+            draft.put(table, replace(record, revision=revision, modify_index=draft.index))
+        _move_bindings(draft, old, copy.node_id)
+
+
+def _move_bindings(draft: Draft, volume: DynamicVolume, node_id: str) -> None:
+    """Point the bindings to a volume at its new node."""
+    rows = [row for row in draft.tables.bindings.values() if row.namespace == volume.namespace]
+    for row in rows:
+        moved = tuple(
+            replace(binding, node_id=node_id) if binding.is_to(volume) else binding
+            for binding in row.bindings
+        )
+        if moved != row.bindings:
+            draft.put(draft.tables.bindings, replace(row, bindings=moved))
 
 
 @applies(BackupRepositoryCreate)
@@ -272,7 +295,10 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
 
 @applies(BackupTargetTakeOver)
 def apply_take_over(draft: Draft, command: BackupTargetTakeOver) -> None:
-    """The target counts as changed, so that the next snapshot of the state tells its readers at once."""
+    """Record when this cluster has taken over a backup target.
+
+    The target counts as changed, so that the next snapshot of the state tells its readers at once.
+    """
     targets = draft.tables.stored["backup_targets"].rows
     if (target := targets.get(command.name)) is not None:
         writer = Volumes(draft.tables).writer

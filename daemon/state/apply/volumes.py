@@ -66,26 +66,29 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
     for volume in command.volumes:
         draft.upsert(draft.tables.volumes, volume)
         # a new volume has users only if it holds their anonymous volumes
-        for alloc, _ in (
-            Volumes(draft.tables).uses(volume) if volume.directory and not volume.modify_index else ()
-        ):
-            if (
-                job := draft.tables.jobs.get((alloc.namespace, alloc.job_id))
-            ) is not None and not alloc.terminal:
-                bind(draft, job, [alloc])
+        if volume.directory and not volume.modify_index:
+            _bind_users(draft, volume)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
 
+def _bind_users(draft: Draft, volume: DynamicVolume) -> None:
+    """Record that the live allocations which use a volume have their data in it."""
+    for alloc, _ in Volumes(draft.tables).uses(volume):
+        job = draft.tables.jobs.get((alloc.namespace, alloc.job_id))
+        if job is not None and not alloc.terminal:
+            bind(draft, job, [alloc])
+
+
 def _obstacle(draft: Draft, volume: DynamicVolume) -> str:
-    stored = draft.tables.volumes.get((volume.namespace, volume.name, volume.node_id))
-    if volume.modify_index != (stored.modify_index if stored is not None else 0):
+    """Why this record may not replace the stored one, or "". A new revision needs a volume that is not in use."""
+    stored = draft.tables.volumes.get(volume.key)
+    stored_index = stored.modify_index if stored is not None else 0
+    if volume.modify_index != stored_index:
         return "has changed meanwhile; try again"
-    return (
-        Volumes(draft.tables).in_use(volume)
-        if stored is not None and stored.revision != volume.revision
-        else ""
-    )
+    if stored is not None and stored.revision != volume.revision:
+        return Volumes(draft.tables).in_use(volume)
+    return ""
 
 
 @applies(VolumesForget)
@@ -101,8 +104,11 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
                 f'volume "{row.name}" was deregistered',
             )
         draft.remove(draft.tables.volumes, row.key)
-        for each in [each for each in draft.tables.bindings.values() if each.namespace == row.namespace]:
-            _unbind(draft, (each.namespace, each.job_id), partial(Binding.is_to, volume=row))
+        job_ids = [
+            bound.job_id for bound in draft.tables.bindings.values() if bound.namespace == row.namespace
+        ]
+        for job_id in job_ids:
+            _unbind(draft, (row.namespace, job_id), partial(Binding.is_to, volume=row))
     for volume_id in sorted(gone - {row.id for row in rows}):
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
@@ -121,7 +127,8 @@ def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
         )
         return
     _keep(draft, claims, tuple(each for each in claims if each != command.claim))
-    claim, volumes = command.claim, Volumes(draft.tables).find(command.claim.volume_id)
+    claim = command.claim
+    volumes = Volumes(draft.tables).find(command.claim.volume_id)
     _unbind(
         draft,
         (claim.namespace, claim.job_id),
@@ -144,6 +151,7 @@ def apply_release(draft: Draft, command: BindingsRelease) -> None:
 
 
 def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool]) -> None:
+    """Remove those bindings of a job for which `ends` is true."""
     if (row := draft.tables.bindings.get(key)) is None:
         return
     kept = tuple(each for each in row.bindings if not ends(each))
@@ -155,11 +163,15 @@ def _unbind(draft: Draft, key: tuple[str, str], ends: Callable[[Binding], bool])
 
 def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:
     """Record where these allocations have their data."""
-    if draft.tables.feature_level >= OPERATIONS_SINCE and (row := Volumes(draft.tables).bound(job, allocs)):
+    if draft.tables.feature_level < OPERATIONS_SINCE:
+        return
+    row = Volumes(draft.tables).bound(job, allocs)
+    if row is not None:
         draft.put(draft.tables.bindings, row)
 
 
 def _keep(draft: Draft, claims: tuple[VolumeClaim, ...], kept: tuple[VolumeClaim, ...]) -> None:
+    """Reduce the claims of one job to `kept`."""
     if not kept:
         draft.remove(draft.tables.claims, draft.tables.claims.key_of(claims))
     elif len(kept) != len(claims):
@@ -181,13 +193,11 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
     if any(each.node_id != node_id for each in bindings_in_force(job, group, own)):
         return "its data is on another node"
     node = draft.tables.nodes.get(node_id)
-    for request in group.volumes.values() if node and draft.tables.feature_level >= OPERATIONS_SINCE else ():
+    if node is None or draft.tables.feature_level < OPERATIONS_SINCE:
+        return ""
+    for request in group.volumes.values():
         name = source_of(request, index)
-        is_here = (node and name in node.host_volumes) or (
-            job.namespace,
-            name,
-            node_id,
-        ) in draft.tables.volumes
+        is_here = name in node.host_volumes or (job.namespace, name, node_id) in draft.tables.volumes
         if request.type == "host" and not is_here:
             return f'the node has no volume "{name}"'
     return ""
@@ -204,6 +214,7 @@ def claim_volumes(draft: Draft, job: Job, group: TaskGroup, alloc: Allocation) -
 
 
 def _claim(draft: Draft, job: Job, group: TaskGroup, volume: DynamicVolume, alloc: Allocation) -> None:
+    """Store an allocation's claim, in place of its predecessor's or of an unmet one, if there is such a claim."""
     claims = list(draft.tables.claims.get(job.key) or ())
     made = VolumeClaim(
         namespace=job.namespace,
@@ -212,15 +223,15 @@ def _claim(draft: Draft, job: Job, group: TaskGroup, volume: DynamicVolume, allo
         volume_id=volume.id,
         alloc_id=alloc.id,
     )
-    mine = [
+    positions = [
         at
         for at, claim in enumerate(claims)
         if claim.task_group == group.name and claim.volume_id == volume.id
     ]
-    own = [at for at in mine if claims[at].alloc_id == alloc.previous_allocation]
-    over = own or [at for at in mine if _unmet(draft, claims[at])]
-    if over:
-        claims[over[0]] = made
+    inherited = [at for at in positions if claims[at].alloc_id == alloc.previous_allocation]
+    replaceable = inherited or [at for at in positions if _unmet(draft, claims[at])]
+    if replaceable:
+        claims[replaceable[0]] = made
     else:
         claims.append(made)
     draft.put(draft.tables.claims, tuple(claims))
@@ -232,13 +243,13 @@ def _unmet(draft: Draft, claim: VolumeClaim) -> bool:
 
 
 def _fault(draft: Draft, volume: DynamicVolume) -> str:
+    """Why the record is invalid, or ""."""
     if not volume.id or not volume.name:
         return "a volume has an id and a name"
     if draft.tables.nodes.get(volume.node_id) is None:
         return f"there is no node {volume.node_id!r}"
-    if draft.tables.feature_level >= NamespaceDelete.since and not Scopes(draft.tables).namespace(
-        volume.namespace
-    ):
+    checks_namespace = draft.tables.feature_level >= NamespaceDelete.since
+    if checks_namespace and not Scopes(draft.tables).namespace(volume.namespace):
         return f"there is no namespace {volume.namespace!r}"
     if volume.state not in VOLUME_STATES:
         return f"its state {volume.state!r} is none of {', '.join(VOLUME_STATES)}"

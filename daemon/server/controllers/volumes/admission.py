@@ -9,13 +9,14 @@ from daemon.server.submission import Submission
 
 
 def require_mount_rights(submission: Submission) -> None:
-    """Raises: PermissionDenied."""
+    """Check that the submitter may mount the job's volumes. Raises: PermissionDenied."""
     require_volumes(submission.job, submission.call)
 
 
 def require_data_after_update(submission: Submission) -> None:
-    """Raises: InvalidInput, if the job would no longer see data that it has written."""
-    job, current = submission.job, submission.current
+    """Refuse an update after which the job would no longer see data that it has written. Raises: InvalidInput."""
+    job = submission.job
+    current = submission.current
     if current is None:
         return
     if why := hidden_data(current, job):
@@ -23,8 +24,9 @@ def require_data_after_update(submission: Submission) -> None:
 
 
 def require_data_after_revert(submission: Submission) -> None:
-    """Raises: InvalidInput, if the earlier version would not see the job's present data."""
-    job, current = submission.job, submission.current
+    """Refuse a revert to a version that would not see the job's present data. Raises: InvalidInput."""
+    job = submission.job
+    current = submission.current
     assert current is not None
     if why := hidden_data(current, job) or switched_volume(current, job):
         raise InvalidInput(f"job {job.id!r} was not reverted: {why}")

@@ -62,7 +62,7 @@ def _is_moving_volumes(node: Node | None) -> bool:
 
 
 class VolumeController(Controller):
-    """Idle unless a volume has an operation or a schedule."""
+    """Begins and advances volume operations. Idle unless a volume has an operation or a schedule."""
 
     log = log
     failure = "processing volume operations failed and will be retried"
@@ -101,7 +101,7 @@ class VolumeController(Controller):
                 self.wake()
 
     async def reconcile(self) -> float | None:
-        """Fail, schedule and drain."""
+        """Release reserved room, take the next step for each volume, and begin the next move of a drain."""
         state = self._context.state
         volumes = state.volumes.all()
         current = {(each.operation.id, each.step) for each in volumes if each.operation and each.step}
@@ -109,22 +109,22 @@ class VolumeController(Controller):
         self._unidentified = {each.node_id for each in volumes if not (each.identity or each.copy_of)}
         waits = [await self._release_room()]
         # one that pauses takes the others of its application along, so it goes first
-        for listed in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
+        pausing_first = sorted(volumes, key=lambda volume: not (volume.backup and volume.backup.stop_tasks))
+        for listed in pausing_first:
             if listed.backup is not None:
                 # so that it is listed, and its password is in a saved state, before its first backup
                 await self._repositories.ensure(repository_of(listed, listed.backup.target))
             if (volume := state.volumes.get(*listed.key)) is not None:
                 waits.append(await self._advance(volume))
-        nodes = filter(None, map(state.node, sorted({each.node_id for each in volumes})))
-        if draining := [
-            each.id for each in nodes if each.drain_strategy and each.drain_strategy.move_volumes
-        ]:
+        node_ids = sorted({volume.node_id for volume in volumes})
+        draining = [node_id for node_id in node_ids if _is_moving_volumes(state.node(node_id))]
+        if draining:
             waits.append(_BUSY_S)
             await self._drain(draining)
-        return min(filter(None, waits), default=None)
+        return min((wait_s for wait_s in waits if wait_s), default=None)
 
     async def _advance(self, volume: DynamicVolume) -> float | None:
-        """Returns when it needs the next pass."""
+        """Advance a volume's operation, update its record, or back it up. Returns the seconds until its next pass."""
         state = self._context.state
         wall_ns = self._context.clock.wall_ns()
         if volume.step:
@@ -139,7 +139,10 @@ class VolumeController(Controller):
         except Conflict as error:
             log.debug("volume %s is updated later: %s", volume.name, error)
             return _IDLE_S
-        if state.volumes.writer.is_rehearsal or not (due_ns := rules.backup_due_ns(volume, wall_ns)):
+        if state.volumes.writer.is_rehearsal:
+            return None
+        due_ns = rules.backup_due_ns(volume, wall_ns)
+        if not due_ns:
             return None
         if due_ns > wall_ns:
             return min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S)
@@ -147,6 +150,7 @@ class VolumeController(Controller):
         return _IDLE_S
 
     async def _release_room(self) -> float | None:
+        """Release the room of ended operations once it is taken or expired. Returns the seconds until the next pass."""
         volumes = self._context.state.volumes
         clock = self._context.clock
         for room in volumes.room_of_others():
@@ -159,7 +163,7 @@ class VolumeController(Controller):
         return _BUSY_S if volumes.room_of_others() else None
 
     async def _follow_data(self, volume: DynamicVolume) -> bool:
-        """Returns whether the record has changed."""
+        """Switch a volume to the copy to which its data went, if there is one. Returns whether it has switched."""
         state = self._context.state
         if state.feature_level < PAUSES_SINCE or (copy := successor(state, volume)) is None:
             return False
@@ -193,7 +197,10 @@ class VolumeController(Controller):
         return True
 
     async def _list_once(self, volume: DynamicVolume, repository: str) -> bool:
-        """Ask for the sizes of its snapshots. After a failure, the next backup brings them."""
+        """List a volume's snapshots for their sizes, unless that was tried before. Returns whether it has begun.
+
+        After a failure, the next backup brings the sizes.
+        """
         last = volume.operation
         if last is not None and (last.error or last.performer):
             return False
@@ -227,7 +234,7 @@ class VolumeController(Controller):
             await self.end_step(volume, Step.WAIT, is_granted=True)
 
     async def _scheduled(self, volume: DynamicVolume) -> None:
-        """A backup that cannot begin stays due, and its repository says why."""
+        """Begin a scheduled backup. One that cannot begin stays due, and its repository says why."""
         assert volume.backup is not None
         try:
             volumes = self.backup_set(volume)
@@ -243,6 +250,7 @@ class VolumeController(Controller):
                 )
 
     async def _drain(self, node_ids: list[str]) -> None:
+        """Begin the next move off these draining nodes, or record in the volume why it cannot move."""
         planner = self.planner()
         if (volume := rules.next_for_drains(planner.state, node_ids, planner.now_ns)) is None:
             return
@@ -261,7 +269,7 @@ class VolumeController(Controller):
         return Planner(context.state, self._fleet(), context.ids.new, context.clock.now_ns())
 
     async def begin(self, records: tuple[DynamicVolume, ...]) -> int:
-        """Returns the index of the entry. Raises: Conflict."""
+        """Begin the operation that these records carry. Returns the index of the entry. Raises: Conflict."""
         command = VolumeOperationBegin(
             time_ns=self._context.clock.now_ns(), volumes=records, room=self.planner().room(records)
         )
@@ -326,7 +334,10 @@ class VolumeController(Controller):
         snapshots: dict[str, str] | None = None,
         warning: str = "",
     ) -> int:
-        """The record has performed a step, or its operation fails. `is_granted`: its users may stop."""
+        """End a record's step or, with `error`, fail its operation. Returns the index of the entry.
+
+        `step`: None for whichever is current. `is_granted`: the disruption budget lets its users stop.
+        """
         context = self._context
         operation = record.operation
         assert operation is not None
@@ -355,7 +366,10 @@ class VolumeController(Controller):
     def _evaluations(
         self, records: Sequence[DynamicVolume], stopped: Sequence[str] = ()
     ) -> tuple[Evaluation, ...]:
-        """Not only for today's users: a plan that is on its way may add one before the entry stops them."""
+        """Evaluations of the `stopped` jobs, and of all that may use these volumes.
+
+        Today's users are not enough: a plan that is on its way may add one before the entry stops them.
+        """
         state = self._context.state
         ids = {each.id for each in records}
         evaluations = []

@@ -21,7 +21,10 @@ _PER_NODE_MAX = 10_000
 
 
 def record_for(state: State, node: Node, reported: DynamicVolume, new_id: str) -> DynamicVolume | None:
-    """None: the directory has a record. Raises: InvalidInput; Unavailable, while its namespace does not exist."""
+    """A new record for a directory that a node reports; None if it has one. If its name is taken, it becomes a copy.
+
+    Raises: InvalidInput; Unavailable, while its namespace does not exist.
+    """
     volumes = state.volumes.all()
     own = [each for each in volumes if each.node_id == node.id]
     if any(each.storage_id == reported.storage_id or each.host_path == reported.host_path for each in own):
@@ -41,15 +44,13 @@ def record_for(state: State, node: Node, reported: DynamicVolume, new_id: str) -
         modify_index=0,
     )
     declared = replace(record, host_path="", capacity_bytes=0) if record.plugin_id else record
-    if (
-        errors(check_volume(declared))
-        or not VOLUME_ID.fullmatch(record.directory)
-        or len(own) >= _PER_NODE_MAX
-    ):
+    is_valid = not errors(check_volume(declared)) and VOLUME_ID.fullmatch(record.directory)
+    if not is_valid or len(own) >= _PER_NODE_MAX:
         raise InvalidInput(f"node {node.name} has reported an invalid volume, or too many")
     if state.scopes.namespace(record.namespace) is None:
         raise Unavailable(f"there is no namespace {record.namespace!r}; create it")
-    if record.copy_of or any(each.key[:2] == record.key[:2] for each in volumes):
+    is_name_taken = any(other.namespace == record.namespace and other.name == name for other in volumes)
+    if record.copy_of or is_name_taken:
         word = "replaced" if record.superseded_by else "found"
         return replace(record, name=f"{name}.{word}-{new_id[:8]}", copy_of=name)
     return record
@@ -59,11 +60,8 @@ def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
     """The copy to which the data went, perhaps through several moves and restores that the state does not know."""
     if volume.state != UNAVAILABLE or volume.copy_of or volume.step:
         return None
-    copies = {
-        outdated(each.place): each
-        for each in state.volumes.all()
-        if (each.namespace, each.copy_of) == volume.key[:2]
-    }
+    # by the error with which a node points to each of them
+    copies = {outdated(other.place): other for other in state.volumes.all() if other.is_copy_of(volume)}
     message = volume.state_description
     while (copy := copies.pop(message, None)) is not None:
         if copy.is_found and copy.state == READY:
@@ -74,15 +72,14 @@ def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
 
 def accepted_with(state: State, copy: DynamicVolume) -> tuple[DynamicVolume, ...]:
     """The records of the switch to a found copy, with the other volumes of its application. Raises: Conflict."""
-    volume, *others = together(state, find_volume(state, copy.namespace, copy.copy_of))[0]
+    linked, _ = together(state, find_volume(state, copy.namespace, copy.copy_of))
+    volume, *others = linked
     require_idle(state, volume, needs_data=False)
     records = [volume, copy]
     beside = [each for each in state.volumes.all() if each.is_found and each.node_id == copy.node_id]
     for other in others:
         require_idle(state, other, needs_data=False)
-        copies = [
-            each for each in beside if (each.namespace, each.copy_of) == other.key[:2] and each.state == READY
-        ]
+        copies = [each for each in beside if each.is_copy_of(other) and each.state == READY]
         if len(copies) > 1:
             raise Conflict(
                 f'its job also uses the volume "{other.name}", of which several copies were found: '

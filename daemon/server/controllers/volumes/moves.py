@@ -65,17 +65,18 @@ class Slot:
 
 
 def _slots(state: State, namespace: str, node_id: str) -> Iterator[Slot]:
-    found = {
+    """The slots of a namespace on a node: those of its live allocations, and those of its bindings."""
+    places = {
         (each.job_id, each.task_group, each.index)
         for each in state.allocs_by_node(node_id)
         if each.namespace == namespace and not each.terminal
     }
     for row in state.table("bindings").values():
         if row.namespace == namespace:
-            found |= {
+            places |= {
                 (row.job_id, each.group, each.index) for each in row.bindings if each.node_id == node_id
             }
-    for job_id, name, index in sorted(found):
+    for job_id, name, index in sorted(places):
         job = state.job(namespace, job_id)
         if job is not None and (group := job.group(name)) is not None:
             asked = list(state.volumes.asked_for(job, group, node_id, index))
@@ -122,31 +123,43 @@ def _of_purged_jobs(state: State, volume: DynamicVolume) -> set[str]:
 def _linked(
     state: State, volume: DynamicVolume, waiting: list[Slot], names_of: Callable[[Slot], set[str]]
 ) -> tuple[list[DynamicVolume], list[Slot]]:
+    """The volumes and slots that are connected with a volume, which comes first, by sharing or by `colocate`.
+
+    `waiting`: the slots to consider. `names_of`: the volumes of a slot that count.
+    """
     names = {volume.name}
     slots: list[Slot] = []
     while True:
-        colocated = {each.job.id for each in slots if each.job.colocate}
-        new = [each for each in waiting if each.job.id in colocated or names & names_of(each)]
-        if not new:
+        colocated = {slot.job.id for slot in slots if slot.job.colocate}
+        reached = [slot for slot in waiting if slot.job.id in colocated or names & names_of(slot)]
+        if not reached:
             break
-        slots, waiting = slots + new, [each for each in waiting if each not in new]
-        names.update(*map(names_of, new))
+        slots += reached
+        waiting = [slot for slot in waiting if slot not in reached]
+        for slot in reached:
+            names |= names_of(slot)
     if not slots:
-        names |= _of_purged_jobs(state, volume).difference(*map(names_of, waiting))
-    others = (
-        state.volumes.get(volume.namespace, name, volume.node_id) for name in sorted(names - {volume.name})
-    )
-    return [volume, *filter(None, others)], slots
+        used_by_others = {name for slot in waiting for name in names_of(slot)}
+        names |= _of_purged_jobs(state, volume) - used_by_others
+    volumes = [volume]
+    for name in sorted(names - {volume.name}):
+        other = state.volumes.get(volume.namespace, name, volume.node_id)
+        if other is not None:
+            volumes.append(other)
+    return volumes, slots
 
 
 def _wanted(slots: Sequence[Slot]) -> list[Slot]:
-    return [each for each in slots if each.index < each.group.count and not each.job.stop]
+    """The slots that should have a running allocation."""
+    return [slot for slot in slots if slot.index < slot.group.count and not slot.job.stop]
 
 
 def _needs(slots: Sequence[Slot]) -> tuple[int, ...]:
+    """The sum of each resource over the slots."""
     from daemon.scheduler.usage import group_usage
 
-    return tuple(map(sum, zip(*(amounts(group_usage(each.group)) for each in slots), strict=True)))
+    per_slot = [amounts(group_usage(slot.group)) for slot in slots]
+    return tuple(sum(resource) for resource in zip(*per_slot, strict=True))
 
 
 def require_idle(state: State, volume: DynamicVolume, *, needs_data: bool = True) -> None:
@@ -156,14 +169,16 @@ def require_idle(state: State, volume: DynamicVolume, *, needs_data: bool = True
         raise Conflict(f"{name} {state.volumes.in_use(volume)}")
     if volume.copy_of or volume.state == DELETING or (needs_data and volume.status != READY):
         raise Conflict(f"{name} is {volume.status}; `encamp volume status {volume.id[:8]}` shows more")
-    away = out_of_reach(state, volume)
-    if why := (away if needs_data else "") or ("" if away else too_old(state.node(volume.node_id))):
+    if why := out_of_reach(state, volume):
+        if needs_data:
+            raise Conflict(f"{name} is unavailable: {why}")
+    elif why := too_old(state.node(volume.node_id)):
         raise Conflict(f"{name} is unavailable: {why}")
 
 
 @dataclass
 class Planner:
-    """Each plan is the records of a `VolumeOperationBegin`."""
+    """Plans moves and restores. A plan is the records of a `VolumeOperationBegin`."""
 
     state: State
     fleet: Fleet
@@ -171,7 +186,7 @@ class Planner:
     now_ns: int
 
     def move(self, volume: DynamicVolume, node: Node | None = None) -> tuple[DynamicVolume, ...]:
-        """Raises: Conflict."""
+        """Plan the move of a volume, and of those that go with it, to this node or the best one. Raises: Conflict."""
         volumes, slots = together(self.state, volume)
         for each in volumes:
             require_idle(self.state, each)
@@ -199,7 +214,7 @@ class Planner:
         repositories: Mapping[str, str],
         request: VolumeRestoreRequest,
     ) -> tuple[DynamicVolume, ...]:
-        """`volumes` are on one node. `repositories`: their keys, by the names of the volumes. Raises: Conflict."""
+        """Plan the restore of volumes of one node. `repositories`: their keys, by volume name. Raises: Conflict."""
         for each in volumes:
             require_idle(self.state, each, needs_data=False)
         away = out_of_reach(self.state, volumes[0])
@@ -220,7 +235,8 @@ class Planner:
         records = self._records(volumes, node, operation)
         if is_current(self.state, node.id):
             steps = (Step.LIST, *operation.steps)
-            records = tuple(each.operating(steps=steps, performer=records[1].id) for each in records)
+            first_copy = records[1]
+            records = tuple(record.operating(steps=steps, performer=first_copy.id) for record in records)
         elif len(volumes) > 1 or request.cluster:
             raise Conflict(
                 f"node {node.name} can only restore one volume at a time, by -snapshot; upgrade its agent"
@@ -230,6 +246,7 @@ class Planner:
     def _restoring_node(
         self, volumes: Sequence[DynamicVolume], node: Node | None, *, is_away: bool, force: bool
     ) -> Node:
+        """The node to restore on: their own, unless it is away or another is wanted. Raises: Conflict."""
         first = volumes[0]
         linked, slots = together(self.state, first)
         new_home = self._new_home(first, slots) if force else None
@@ -255,7 +272,9 @@ class Planner:
         assert operation is not None
         if operation.source_node_id == operation.target_node_id or self.state.feature_level < PAUSES_SINCE:
             return None
-        if not (slots := _wanted(together(self.state, records[0])[1])):
+        _, linked_slots = together(self.state, records[0])
+        slots = _wanted(linked_slots)
+        if not slots:
             return None
         ports = {
             port.value for slot in slots for network in slot.group.networks for port in network.reserved_ports
@@ -283,7 +302,8 @@ class Planner:
         if new := {each.name for each in linked} - {each.name for each in volumes}:
             return f'its job has begun to use the volume "{min(new)}" too; try again'
         with self._without_reserved(slots, operation.id):
-            why = next(self._lacks(slots)(self.fleet.row_of[node.id]), "")
+            lacks = self._lacks(slots)
+            why = next(lacks(self.fleet.row_of[node.id]), "")
         if why or not node.ready:
             return f"node {node.name} can no longer take it: {why or 'it takes no new work'}"
         return self._over_quota(volumes)
@@ -291,17 +311,18 @@ class Planner:
     def _without_reserved(
         self, slots: Sequence[Slot], operation_id: str = ""
     ) -> AbstractContextManager[None]:
-        """An earlier restore of another volume may have reserved room for the same single instances."""
-        own = {slot.job.key for slot in slots if slot.group.count == 1}
-        return self.fleet.without(
-            room
-            for room in self.state.volumes.room_of_others()
-            if room.operation_id != operation_id
-            and not {(room.namespace, each) for each in room.job_ids} <= own
-        )
+        """A context in which the fleet lacks the room that other operations have reserved for other jobs."""
+        single_instances = {slot.job.key for slot in slots if slot.group.count == 1}
+        reserved = []
+        for room in self.state.volumes.room_of_others():
+            # an earlier restore of another volume may have reserved room for the same instances
+            is_for_same = all((room.namespace, job_id) in single_instances for job_id in room.job_ids)
+            if room.operation_id != operation_id and not is_for_same:
+                reserved.append(room)
+        return self.fleet.without(reserved)
 
     def _over_quota(self, volumes: Sequence[DynamicVolume]) -> str:
-        """A quota that was lowered leaves running allocations alone, but admits no replacement."""
+        """Why the quota would refuse the users' replacements, or "". It may have been lowered while they ran."""
         if (quota := self.state.scopes.quota_of(volumes[0].namespace)) is None:
             return ""
         exceeded = {name for name, limit in quota.limits.items() if quota.used.get(name, 0) > limit}
@@ -312,23 +333,22 @@ class Planner:
 
     def _new_home(self, volume: DynamicVolume, slots: Sequence[Slot]) -> Node | None:
         """The node to which other volumes of these allocations were restored, or are being restored."""
-        ids = [
-            binding.node_id
-            for slot in slots
-            for binding in self.state.volumes.bindings(*slot.job.key)
-            if slot.job.colocate or (binding.group, binding.index) == (slot.group.name, slot.index)
-            if any(each.name == binding.volume for each in self.state.volumes.of_job(slot.job))
-        ]
-        ids += [
-            each.operation.target_node_id
-            for each in together(self.state, volume)[0]
-            if each.operation and each.step
-        ]
-        return self.state.node(next((each for each in ids if each != volume.node_id), ""))
+        node_ids = []
+        for slot in slots:
+            names = {used.name for used in self.state.volumes.of_job(slot.job)}
+            for binding in self.state.volumes.bindings(*slot.job.key):
+                is_of_slot = (binding.group, binding.index) == (slot.group.name, slot.index)
+                if (is_of_slot or slot.job.colocate) and binding.volume in names:
+                    node_ids.append(binding.node_id)
+        linked, _ = together(self.state, volume)
+        node_ids += [other.operation.target_node_id for other in linked if other.operation and other.step]
+        elsewhere = [node_id for node_id in node_ids if node_id != volume.node_id]
+        return self.state.node(elsewhere[0]) if elsewhere else None
 
     def _records(
         self, volumes: Sequence[DynamicVolume], node: Node, operation: VolumeOperation
     ) -> tuple[DynamicVolume, ...]:
+        """The records of a new operation: each volume, followed by its empty copy on the node."""
         operation = replace(
             operation,
             id=self.new_id(),
@@ -360,31 +380,36 @@ class Planner:
         *,
         needs_restic: bool,
     ) -> Node:
-        first, others = volumes[0], VolumesByNode(self.state)
+        """The wanted node, or else the least crowded one that can take the volumes and their jobs. Raises: Conflict."""
+        first = volumes[0]
+        others = VolumesByNode(self.state)
         space = self.state.scopes.namespace(first.namespace)
         assert space is not None
 
-        def reasons(node: Node) -> Iterator[str]:
-            yield pool_refusal(space, node.node_pool)
-            for each in volumes:
-                copy = _wanted_on(each, node)
-                yield why_not(
-                    node,
-                    replace(copy, constraints=())
-                    if wanted
-                    else replace(copy, node_id="", node_pool=each.node_pool),
-                    others.of(node.id),
-                )
-            yield too_old(node)
-            yield NO_RESTIC if needs_restic and RESTIC_ATTRIBUTE not in node.attributes else ""
-            yield from lacks(self.fleet.row_of[node.id])
+        def refusal(node: Node, lacks: Callable[[int], Iterator[str]]) -> str:
+            """The first reason against a node, or ""."""
+            if why := pool_refusal(space, node.node_pool):
+                return why
+            for volume in volumes:
+                if wanted:
+                    copy = replace(_wanted_on(volume, node), constraints=())
+                else:
+                    copy = replace(_wanted_on(volume, node), node_id="", node_pool=volume.node_pool)
+                if why := why_not(node, copy, others.of(node.id)):
+                    return why
+            if why := too_old(node):
+                return why
+            if needs_restic and RESTIC_ATTRIBUTE not in node.attributes:
+                return NO_RESTIC
+            return next(lacks(self.fleet.row_of[node.id]), "")
 
         nodes = [wanted] if wanted else [each for each in self.state.nodes() if each.id != first.node_id]
         counts: Counter[str] = Counter()
         with self._without_reserved(slots):
             lacks = self._lacks(slots)
             for node in sorted(nodes, key=lambda node: (_crowding(first, others.of(node.id)), node.id)):
-                if not (why := next(filter(None, reasons(node)), "")):
+                why = refusal(node, lacks)
+                if not why:
                     return node
                 counts[why] += 1
         if wanted:
@@ -396,13 +421,14 @@ class Planner:
         )
 
     def _lacks(self, slots: Sequence[Slot]) -> Callable[[int], Iterator[str]]:
-        """For a row of the fleet, why these allocations could not run there even with their volumes."""
+        """A function that says for a row of the fleet why these slots could not run there, even with their volumes."""
         from daemon.scheduler.explain.nearest import Shortfall
         from daemon.scheduler.place import Placer  # only workers need it otherwise
 
         slots = _wanted(slots)
         shortfalls = []
-        for slot in {(each.job.id, each.group.name): each for each in slots}.values():
+        one_per_group = {(slot.job.id, slot.group.name): slot for slot in slots}
+        for slot in one_per_group.values():
             job = slot.job
             evaluation = Evaluation(
                 id="",
@@ -420,12 +446,8 @@ class Planner:
         def lacks(row: int) -> Iterator[str]:
             for job_id, shortfall in shortfalls:
                 yield from (f'job "{job_id}" could not run there: {why}' for why in shortfall.lacks(row))
-            if (
-                slots
-                and (
-                    self.fleet.wanted[:, row] + self.fleet.own[:, row] + total > self.fleet.capacity[:, row]
-                ).any()
-            ):
+            used = self.fleet.wanted[:, row] + self.fleet.own[:, row]
+            if slots and (used + total > self.fleet.capacity[:, row]).any():
                 yield "it has no room for all allocations that use the volume"
 
         return lacks
@@ -435,9 +457,10 @@ def _crowding(volume: DynamicVolume, others: Sequence[DynamicVolume]) -> tuple[i
     """How many volumes of other replicas a node has or is getting, and how many in all."""
     live = [each for each in others if not each.superseded_by and each.state != DELETING]
     prefix = volume.name.partition("[")[0] + "["
-    return sum(each.namespace == volume.namespace and each.name.startswith(prefix) for each in live), len(
-        live
-    )
+    replicas = [
+        other for other in live if other.namespace == volume.namespace and other.name.startswith(prefix)
+    ]
+    return len(replicas), len(live)
 
 
 def _wanted_on(volume: DynamicVolume, node: Node) -> DynamicVolume:

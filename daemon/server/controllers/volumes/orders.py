@@ -36,9 +36,10 @@ class Members:
         return row
 
     def order(self, record: DynamicVolume, access: RepositoryAccess, today: int) -> RepositoryOrder:
-        """Raises: InvalidInput, if the target was deleted."""
+        """What the node does with one record's repository. Raises: InvalidInput, if the target was deleted."""
         assert record.operation is not None
-        row, writer = self.repository(record), self._state.volumes.writer
+        row = self.repository(record)
+        writer = self._state.volumes.writer
         measured = tuple(each.id for each in row.details if each.size_bytes is not None)
         order = RepositoryOrder(storage_id=record.storage_id, access=access, measured=measured)
         if self._operation.kind != BACKUP:
@@ -58,15 +59,22 @@ class Members:
         )
 
     def _retention(self, record: DynamicVolume) -> tuple[str, dict[str, int]]:
-        """The snapshots that another volume's schedule takes must not displace those of a volume's own."""
-        own, leading = record.backup, self._performer.backup
+        """The schedule tag and the `keep` rules for a record's snapshot.
+
+        The snapshots that another volume's schedule takes must not displace those of a volume's own.
+        """
+        own = record.backup
+        leading = self._performer.backup
         assert own is not None and leading is not None
         if own.schedule == leading.schedule or not own.keep:
             return OWN_SCHEDULE, own.keep
         return f"schedule={self._performer.id[:8]}", leading.keep
 
     def _may_remove(self) -> bool:
-        """A backup by hand often follows an accident, so it leaves that to the schedule, if there is one."""
+        """Whether this backup may remove old snapshots.
+
+        A backup by hand often follows an accident, so it leaves that to the schedule, if there is one.
+        """
         assert self._performer.backup is not None
         if any(self.repository(each).shrunk for each in self.records):
             return False
@@ -86,7 +94,8 @@ class Members:
         if self._operation.kind != RESTORE or self._operation.snapshot:
             return ""
         for record in self.records:
-            known, found = self.repository(record).listed, listings.get(record.storage_id)
+            known = self.repository(record).listed
+            found = listings.get(record.storage_id)
             if known and found and found[-1].id != known[-1].id and found[-1].time_ns < known[-1].time_ns:
                 return (
                     f'the newest snapshot of volume "{record.copy_of}", {known[-1].id}, is missing or damaged in '
@@ -101,7 +110,8 @@ class Members:
 
     def to_restore(self) -> tuple[dict[str, str], str]:
         """By volume, the snapshots to restore; and a warning. Raises: Conflict, NotFound."""
-        wanted, listings = self._operation.snapshot, self._listings()
+        wanted = self._operation.snapshot
+        listings = self._listings()
         if wanted and len(listings) == 1:
             return dict.fromkeys(listings, wanted), ""
         if wanted:
@@ -112,14 +122,14 @@ class Members:
         )
         chosen = taken_together(listings) if needs_one_moment else {}
         # volumes without a pause have schedules of their own, so their last common backup may be very old
-        chosen = chosen or {name: own[-1] for name, own in listings.items()}
+        chosen = chosen or {name: listing[-1] for name, listing in listings.items()}
         warning = ""
         if len({each.backup_id or each.id for each in chosen.values()}) > 1:
             warning = (
                 "each volume gets its newest snapshot, and these are from different moments; -snapshot chooses a "
                 "common backup, if there is one"
             )
-        elif newer := [name for name, own in listings.items() if own[-1] != chosen[name]]:
+        elif newer := [name for name, listing in listings.items() if listing[-1] != chosen[name]]:
             warning = f"this is the newest backup that has all volumes; there are newer snapshots of {', '.join(newer)}"
         for record in self.records:
             _require_unsuspicious(self.repository(record), chosen[record.copy_of])
@@ -129,7 +139,8 @@ class Members:
         return {each.copy_of or each.name: self.repository(each).listed for each in self.records}
 
     def _of_one_cluster(self, listings: Mapping[str, Sequence[Snapshot]]) -> dict[str, list[Snapshot]]:
-        everything = [each for own in listings.values() for each in own]
+        """The listings with only the snapshots of the cluster to restore from. Raises: NotFound."""
+        everything = [snapshot for listing in listings.values() for snapshot in listing]
         target = self.repository(self._performer).target
         allowed = set(of_one_cluster(everything, self._operation.cluster, self._state.volumes.writer, target))
         found = {name: [each for each in own if each in allowed] for name, own in listings.items()}
@@ -140,10 +151,12 @@ class Members:
 
 
 def _same_backup(listings: Mapping[str, Sequence[Snapshot]], wanted: str) -> dict[str, Snapshot]:
-    named = next((each for own in listings.values() for each in own if each.id == wanted[:8]), None)
+    """By volume, the snapshots that were taken together with the wanted one. Raises: NotFound, Conflict."""
+    named = next((each for listing in listings.values() for each in listing if each.id == wanted[:8]), None)
     if named is None:
         raise NotFound(f"none of the volumes {', '.join(listings)} has the snapshot {wanted}")
-    if not named.backup_id or not (found := taken_together(listings, named.backup_id)):
+    found = taken_together(listings, named.backup_id) if named.backup_id else {}
+    if not found:
         raise Conflict(
             f"not all of the volumes {', '.join(listings)} have a snapshot from the same backup as {wanted}; choose "
             "another one, or leave out the newer volumes with -exclude"
@@ -152,6 +165,7 @@ def _same_backup(listings: Mapping[str, Sequence[Snapshot]], wanted: str) -> dic
 
 
 def _require_unsuspicious(row: BackupRepository, chosen: Snapshot) -> None:
+    """Refuse a snapshot that is far smaller than one from before an unconfirmed shrinkage. Raises: Conflict."""
     if not row.shrunk:
         return
     earlier = [each for each in row.listed if each.time_ns < row.snapshots.get(row.shrunk, 0)]

@@ -43,7 +43,8 @@ class VolumesByNode:
     def of(self, node_id: str) -> tuple[DynamicVolume, ...]:
         now = (self._state.table_index("volumes"), self._state.restored_index)
         if now != self._made_at:
-            self._made_at, self._found = now, {}
+            self._made_at = now
+            self._found = {}
             for volume in self._state.volumes.all():
                 self._found.setdefault(volume.node_id, []).append(volume)
         return tuple(self._found.get(node_id, ()))
@@ -82,7 +83,10 @@ def is_current(state: State, node_id: str) -> bool:
 
 
 def lacks_identity(state: State, volume: DynamicVolume) -> bool:
-    """Other plugins may create scratch space anew at each boot, so only their volumes with backups get one."""
+    """Whether a volume should get the identity of its directory now.
+
+    Other plugins than the built-in one may create scratch space anew at each boot, so their volumes need backups.
+    """
     is_lasting = volume.plugin_id in ("", MKDIR) or volume.backup is not None
     return is_lasting and not (volume.identity or volume.adoption) and is_current(state, volume.node_id)
 
@@ -90,7 +94,8 @@ def lacks_identity(state: State, volume: DynamicVolume) -> bool:
 def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
     """Why the node cannot get this volume beside the others; "" when it can."""
     # an operator who names a node may want to prepare it before it takes work
-    if not (node.status == NodeStatus.READY if wanted.node_id else node.ready):
+    is_ready = (node.status == NodeStatus.READY) if wanted.node_id else node.ready
+    if not is_ready:
         return "its disk is full" if node.serving and node.disk_problem else "it is not ready"
     pool = wanted.node_pool or ("all" if wanted.node_id else "default")
     if pool not in ("all", node.node_pool):
@@ -102,11 +107,10 @@ def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]
     for each in wanted.constraints:
         if not holds(each.operand, value_on(node, each.l_target), value_on(node, each.r_target)):
             return f"it does not meet the constraint {each}"
-    if wanted.name in (
-        *node.host_volumes,
-        *(each.name for each in others if each.namespace == wanted.namespace),
-        *(each.copy_of for each in others if each.namespace == wanted.namespace and each.step),
-    ):
+    in_namespace = [other for other in others if other.namespace == wanted.namespace]
+    names = {other.name for other in in_namespace}
+    incoming = {other.copy_of for other in in_namespace if other.step}
+    if wanted.name in node.host_volumes or wanted.name in names | incoming:
         return "it has a volume of that name, which only a file with its id changes"
     paths = (*(each.host_path for each in others), *(each.path for each in node.host_volumes.values()))
     # tasks with the outer volume could replace the inner one by a link to any directory
@@ -115,7 +119,8 @@ def why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]
 
 
 def _is_nested(one: str, other: str) -> bool:
-    first, second = PurePosixPath(one), PurePosixPath(other)
+    first = PurePosixPath(one)
+    second = PurePosixPath(other)
     return first in second.parents or second in first.parents
 
 
@@ -127,8 +132,11 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         what = "is busy; wait for it, or use `encamp volume cancel`" if stored.step else f"is {stored.status}"
         raise Conflict(f'volume "{stored.name}" cannot be changed: it {what}')
     for key in ("name", "plugin_id", "node_id", "node_pool", "host_path"):
-        old, new = getattr(stored, key), getattr(wanted, key)
-        if old != new and (new or key == "plugin_id") and (key, new) != ("node_pool", "all"):
+        old = getattr(stored, key)
+        new = getattr(wanted, key)
+        is_omitted = not new and key != "plugin_id"
+        is_any_pool = key == "node_pool" and new == "all"
+        if old != new and not is_omitted and not is_any_pool:
             raise InvalidInput(
                 f'{key} of volume {stored.id} is "{old}" and cannot change; create another volume'
             )
@@ -136,8 +144,9 @@ def changed(stored: DynamicVolume, wanted: DynamicVolume) -> DynamicVolume:
         raise InvalidInput(
             f"capacity_max is below the {stored.capacity_bytes} bytes of the volume, which cannot shrink"
         )
-    schedules = {each.backup and each.backup.schedule for each in (stored, wanted)}
-    tried_ns = stored.backup_tried_ns if len(schedules) == 1 else wanted.backup_tried_ns
+    old_schedule = stored.backup.schedule if stored.backup else None
+    new_schedule = wanted.backup.schedule if wanted.backup else None
+    tried_ns = stored.backup_tried_ns if old_schedule == new_schedule else wanted.backup_tried_ns
     if (stored.backup or wanted.backup) and stored.state == READY and not node_changes(stored, wanted):
         # the node has nothing to do, so the volume may be in use
         return replace(stored, backup=wanted.backup, backup_tried_ns=tried_ns)
@@ -170,7 +179,8 @@ def out_of_reach(state: State, volume: DynamicVolume) -> str:
 
 def too_old(node: Node | None) -> str:
     """Why a node cannot take part in an operation; "" when it can."""
-    is_old = node is not None and node.attributes.get(ATTRIBUTE, "1") in map(str, range(OPERATIONS_SINCE))
+    old_levels = [str(level) for level in range(OPERATIONS_SINCE)]
+    is_old = node is not None and node.attributes.get(ATTRIBUTE, "1") in old_levels
     return "the node's agent is older than version 0.4; upgrade it" if is_old else ""
 
 

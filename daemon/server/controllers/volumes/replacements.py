@@ -42,7 +42,7 @@ def arriving_tasks(state: State, records: Sequence[DynamicVolume]) -> tuple[Arri
 
 
 def tasks_to_check(job: Job, group: TaskGroup) -> tuple[ArrivingTask, ...]:
-    """Those with an image or an account, which another node may lack."""
+    """The group's tasks that need an image or an account, which another node may lack."""
     return tuple(
         ArrivingTask(
             job_id=job.id,
@@ -57,4 +57,5 @@ def tasks_to_check(job: Job, group: TaskGroup) -> tuple[ArrivingTask, ...]:
 
 
 def _host_user(task: Task) -> str:
+    """The account that the task needs on its node; "" if it needs none, or the name is interpolated."""
     return task.user if task.driver in ("exec", "raw_exec", "java") and "${" not in task.user else ""

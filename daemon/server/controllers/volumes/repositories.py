@@ -46,7 +46,7 @@ def stored_repository(state: State, volume: DynamicVolume) -> BackupRepository |
 
 
 def find_target(state: State, name: str) -> BackupTarget:
-    """Raises: InvalidInput."""
+    """The backup target with this name. Raises: InvalidInput."""
     targets = state.table("backup_targets")
     target: BackupTarget | None = targets.get(name)
     if target is None:
@@ -59,9 +59,16 @@ def find_target(state: State, name: str) -> BackupTarget:
 
 def same_backup(rows: dict[str, list[BackupRepository]], snapshot: str) -> dict[str, str]:
     """By volume: the snapshots that were taken together with this one, also those of deleted volumes."""
-    listed = [(name, each) for name, own in rows.items() for row in own for each in row.details]
-    backups = {each.backup_id for _, each in listed if each.id == snapshot[:8]} - {""}
-    return {name: each.id for name, each in listed if each.backup_id in backups and each.id != snapshot[:8]}
+    short_id = snapshot[:8]
+    listed = []
+    for name, repositories in rows.items():
+        listed += [(name, details) for repository in repositories for details in repository.details]
+    backup_ids = {details.backup_id for _, details in listed if details.id == short_id and details.backup_id}
+    return {
+        name: details.id
+        for name, details in listed
+        if details.backup_id in backup_ids and details.id != short_id
+    }
 
 
 def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapshot: str) -> BackupRepository:
@@ -70,27 +77,23 @@ def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapsho
         raise InvalidInput(
             f"{snapshot[:80]!r} is not a snapshot id; `encamp volume backups {volume.name}` lists them"
         )
-    own = [each for each in rows if each.volume_id == volume.id]
-    if not any(each.snapshots for each in own) and any(each.snapshots for each in rows) and not snapshot:
-        own = []
+    own = [row for row in rows if row.volume_id == volume.id]
+    has_snapshots = any(row.snapshots for row in rows)
+    advice = (
+        f"; choose one from `encamp volume backups {volume.name}` with -snapshot" if has_snapshots else ""
+    )
+    if not snapshot and has_snapshots and not any(row.snapshots for row in own):
+        raise NotFound(f'volume "{volume.name}" has no backups of its own{advice}')
     # the list in the state may be older than the repository
-    found = [each for each in rows if snapshot[:8] in each.snapshots] or own
-    if not found:
-        has_others = any(each.snapshots for each in rows)
-        raise NotFound(
-            f'volume "{volume.name}" has no '
-            f"{'such snapshot' if snapshot else 'backups of its own' if has_others else 'backups'}"
-            + (
-                f"; choose one from `encamp volume backups {volume.name}` with -snapshot"
-                if has_others
-                else ""
-            )
-        )
-    return max(found, key=lambda each: (each.newest_ns, each.create_index))
+    candidates = [row for row in rows if snapshot[:8] in row.snapshots] or own
+    if not candidates:
+        missing = "such snapshot" if snapshot else "backups"
+        raise NotFound(f'volume "{volume.name}" has no {missing}{advice}')
+    return max(candidates, key=lambda row: (row.newest_ns, row.create_index))
 
 
 class Repositories:
-    """Cheap to make."""
+    """Access to the backup repositories in the state; cheap to make."""
 
     def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
         self._context = context
@@ -110,13 +113,13 @@ class Repositories:
         return self.get(wanted.key)
 
     def get(self, key: str) -> BackupRepository:
-        """Raises: NotFound."""
+        """The repository with this key. Raises: NotFound."""
         if (row := self._context.state.volumes.repositories.get(key)) is None:
             raise NotFound(f"there is no backup repository {key}")
         return row
 
     def password(self, row: BackupRepository) -> RepositoryAccess:
-        """Without the storage's credentials. If the target was deleted, the location is only the folder."""
+        """A repository's location and password. If the target was deleted, the location is only the folder."""
         assert row.secret is not None
         target = self._context.state.table("backup_targets").get(row.target)
         return RepositoryAccess(
@@ -125,13 +128,13 @@ class Repositories:
         )
 
     def access(self, row: BackupRepository) -> RepositoryAccess:
-        """Raises: InvalidInput, if the target or its variable is missing or wrong."""
+        """The location, the password and the storage's credentials. Raises: InvalidInput, for a wrong target."""
         return replace(
             self.password(row), environment=self.credentials(find_target(self._context.state, row.target))
         )
 
     def credentials(self, target: BackupTarget) -> dict[str, str]:
-        """Raises: InvalidInput, if its variable is missing or wrong."""
+        """The storage's credentials, from the target's variable. Raises: InvalidInput, if that is missing or wrong."""
         if not target.secrets:
             return {}
         sealed = self._context.state.variables.get(DEFAULT, target.secrets.strip("/"))

@@ -52,13 +52,17 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
     is_near = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
-    if last.is_scheduled and (_NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error) and is_near:
+    was_interrupted = _NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error
+    if last.is_scheduled and was_interrupted and is_near:
         return min(due_ns, retry_ns)
     return due_ns
 
 
 def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
-    """Without a user there is no task for `before`, so the volumes stay offline until their files are read."""
+    """The steps of a backup of these volumes, with a pause of their users if a policy needs one.
+
+    Without a user there is no task for `before`, so the volumes stay offline until their files are read.
+    """
     policies = [each.backup for each in volumes if each.backup is not None]
     is_unused = not state.volumes.users(volumes, leaving=False)
     if not any(each.stop_tasks or (each.before and is_unused) for each in policies):
@@ -75,11 +79,15 @@ def obstacle(state: State, record: DynamicVolume) -> str:
     assert operation is not None
     if record.copy_of and record.state_description:
         return f"the new directory was not created: {record.state_description}"
-    is_needed = record.copy_of or operation.kind != RESTORE or Step.STOP in operation.steps
+    needs_node = record.copy_of or operation.kind != RESTORE or Step.STOP in operation.steps
+    if not needs_node:
+        return ""
+    if node is None:
+        return f"node {record.node_id[:8]} is unreachable"
     # stopped jobs do not wait for an agent that has announced a restart
-    is_awaited = node is not None and (node.lost or (node.is_absent and record.copy_of and record.is_offline))
-    if is_needed and (node is None or is_awaited):
-        return f"node {node.name if node else record.node_id[:8]} is unreachable"
+    keeps_jobs_stopped = node.is_absent and record.copy_of and record.is_offline
+    if node.lost or keeps_jobs_stopped:
+        return f"node {node.name} is unreachable"
     return ""
 
 
@@ -99,24 +107,21 @@ def blocking_groups(
         budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
         # the instances that share a volume can only stop together
         max_parallel = max(migrate_rules(group).max_parallel, len(allocs))
-        absent = _absent_replicas(state, job, group, budget, now_ns) - {
-            _replica(job, alloc) for alloc in allocs
-        }
+        own_replicas = {_replica(job, alloc) for alloc in allocs}
+        absent = _absent_replicas(state, job, group, budget, now_ns) - own_replicas
         if is_overdue:
             is_allowed = not absent
-        elif any(_is_coming_up(alloc, budget) for alloc in allocs):
+        elif len(absent) >= max_parallel or any(_is_coming_up(alloc, budget) for alloc in allocs):
             is_allowed = False
         else:
-            is_allowed = len(absent) < max_parallel and len(budget.reserve(allocs, max_parallel)) == len(
-                allocs
-            )
+            is_allowed = len(budget.reserve(allocs, max_parallel)) == len(allocs)
         if not is_allowed:
             blocking.append((key, name))
     return blocking
 
 
 def _is_coming_up(alloc: Allocation, budget: Budget) -> bool:
-    """Operations that follow each other must not keep an instance from ever serving."""
+    """Whether an instance runs but does not serve yet. A series of operations must not keep it from ever serving."""
     has_started = all(task.state is not TaskStateName.PENDING for task in alloc.task_states.values())
     return (
         alloc.began and has_started and not alloc.terminal and budget.status(alloc) is Availability.STARTING
@@ -141,7 +146,7 @@ def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, n
 
 
 def _is_paused(state: State, job: Job, group: TaskGroup, alloc: Allocation, budget: Budget) -> bool:
-    """Also while it starts again."""
+    """Whether a volume operation has paused the allocation, or it is starting again after such a pause."""
     for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index):
         if volume.is_offline or volume.step is Step.PAUSED_BACKUP:
             return True
@@ -167,18 +172,21 @@ def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVo
 
 
 def _to_drain(state: State, node_ids: list[str], now_ns: int) -> Iterator[DynamicVolume]:
-    for node in filter(None, map(state.node, node_ids)):
-        if node.is_absent:
+    """The volumes of these nodes that can begin to move: they are idle, and no move of theirs has just failed."""
+    for node_id in node_ids:
+        node = state.node(node_id)
+        if node is None or node.is_absent:
             continue
         began_ns = node.last_drain.updated_at_ns if node.last_drain else 0
+        since_ns = max(began_ns, now_ns - MOVE_RETRY_NS)
         for volume in state.volumes.to_drain(node.id):
-            last = volume.operation
-            has_failed = (
-                last
-                and last.kind == MOVE
-                and last.error
-                and not _NODE_LOST.fullmatch(last.error)
-                and last.modify_time_ns > max(began_ns, now_ns - MOVE_RETRY_NS)
-            )
-            if not volume.step and not has_failed:
+            if not volume.step and not _has_failed_to_move(volume, since_ns):
                 yield volume
+
+
+def _has_failed_to_move(volume: DynamicVolume, since_ns: int) -> bool:
+    """Whether its move has failed since that time, for another reason than a lost node."""
+    last = volume.operation
+    if last is None or last.kind != MOVE or not last.error:
+        return False
+    return last.modify_time_ns > since_ns and not _NODE_LOST.fullmatch(last.error)

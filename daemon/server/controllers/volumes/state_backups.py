@@ -40,7 +40,7 @@ _RETRY_S = 300.0
 
 
 class StateBackups(Controller):
-    """Idle unless a target has a `snapshot_interval`."""
+    """Stores snapshots of the state. Idle unless a target has a `snapshot_interval`."""
 
     log = log
     failure = "storing the state in a backup target failed and will be retried"
@@ -81,16 +81,8 @@ class StateBackups(Controller):
             row = await self._repositories.ensure(
                 BackupRepository(target=target.name, folder=state_folder(context.region))
             )
-            credentials = state.variables.get("default", target.secrets.strip("/"))
-            needed = max(
-                target.modify_index,
-                credentials.modify_index if credentials else 0,
-                state.variables.root_keys_index,
-                *self._filled.values(),
-                *(each.create_index for each in state.volumes.repositories.values()),
-            )
-            index, due_s = self._tried[target.name]
-            if needed > index or context.clock.mono_s() >= due_s:
+            tried_index, due_s = self._tried[target.name]
+            if self._needed_index(target) > tried_index or context.clock.mono_s() >= due_s:
                 index = state.index
                 wait_s = target.snapshot_interval_ns / NS_PER_S
                 try:
@@ -105,7 +97,20 @@ class StateBackups(Controller):
             (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._tried.values()), default=None
         )
 
+    def _needed_index(self, target: BackupTarget) -> int:
+        """The index of the last change that a recovery from this target needs."""
+        state = self._context.state
+        credentials = state.variables.get("default", target.secrets.strip("/"))
+        return max(
+            target.modify_index,
+            credentials.modify_index if credentials else 0,
+            state.variables.root_keys_index,
+            *self._filled.values(),
+            *(row.create_index for row in state.volumes.repositories.values()),
+        )
+
     async def _store(self, target: BackupTarget, row: BackupRepository) -> BackupRepositoryUpdate:
+        """Upload a snapshot of the state. Returns the command that records it."""
         from daemon.restic.client import STATE_FILE, Restic, WrongPassword, state_password
 
         restic = Restic(self._repositories.access(row))
@@ -134,7 +139,8 @@ class StateBackups(Controller):
         self, restic: Restic, target: BackupTarget, row: BackupRepository, passwords: list[str]
     ) -> BackupRepositoryUpdate:
         """Set the keys, check the repository, and apply the retention."""
-        writer, listed = self._context.state.volumes.writer, await restic.snapshots()
+        writer = self._context.state.volumes.writer
+        listed = await restic.snapshots()
         # a predecessor that is alive may have another cluster key
         keeps_keys = target.append_only or not writer.manages_predecessors(target.name, listed)
         await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
@@ -154,6 +160,7 @@ class StateBackups(Controller):
 
 
 def _as_file(snapshot: StateSnapshot) -> IO[bytes]:
+    """Write a snapshot to a temporary file, which is returned open and already unlinked."""
     with tempfile.TemporaryDirectory() as folder, FileWriter(path := Path(folder, "state")) as writer:
         for piece in snapshot.pieces():
             writer.add(piece)
