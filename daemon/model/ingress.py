@@ -62,13 +62,14 @@ class HostCertificate(Wire, frozen=True, kw_only=True):
 
     @property
     def namespace(self) -> str:
-        """That of the variable of which it is a copy, or "". The id for the web UI names no namespace."""
+        """The namespace of the variable that it was copied from, or "". The id for the web UI names none."""
         if not self.id.startswith("variable/"):
             return ""
         return self.id.split("/")[1] or "default"
 
     @property
     def renew_ns(self) -> int:
+        """When two thirds of its lifetime have passed."""
         return self.expires_ns - (self.expires_ns - self.issued_ns) // 3
 
 

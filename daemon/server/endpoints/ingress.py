@@ -43,42 +43,43 @@ class IngressEndpoints:
         return Status(self._context.state, self._leader().routes, self._context.clock.wall_ns())
 
     async def _propose(self, command: Command) -> api.Empty:
-        return api.Empty(
-            index=(await self._context.propose(replace(command, time_ns=self._context.clock.now_ns()))).index
-        )
+        """Stamp a command with the current time, and propose it."""
+        changes = await self._context.propose(replace(command, time_ns=self._context.clock.now_ns()))
+        return api.Empty(index=changes.index)
 
     @handles(api.ROUTE_LIST)
     async def list(self, request: api.RouteListRequest, call: Call) -> api.RouteListResponse:
-        """The route of the web UI is listed for operators."""
+        """List the routes with their status. That of the web UI is only for operators."""
         check_namespace(self._context.state, request, call)
-        status, is_listed = self._status(), listed(request, call)
-        routes = (
-            status.route(each)
-            for each in self._leader().routes.backends.values()
-            if request.host in ("", each.claim.route.host)
-            and request.job in ("", each.claim.job_id)
-            and (is_listed(each.claim.namespace) if each.claim.job_id else call.rights.has("operator:read"))
-        )
+        status = self._status()
+        is_listed = listed(request, call)
+        routes = []
+        for backend in self._leader().routes.backends.values():
+            claim = backend.claim
+            if request.host not in ("", claim.route.host) or request.job not in ("", claim.job_id):
+                continue
+            may_see = is_listed(claim.namespace) if claim.job_id else call.rights.has("operator:read")
+            if may_see:
+                routes.append(status.route(backend))
         return api.RouteListResponse(index=self._context.state.index, routes=tuple(routes))
 
     @handles(api.ROUTE_RETRY)
     async def retry(self, request: api.RouteRetryRequest, call: Call) -> api.Empty:
-        """Raises: NotFound, Conflict."""
-        routes, is_operator = self._leader().routes, call.rights.has("operator:write")
+        """Retry a failed order of a certificate now, or replace the certificate. Raises: NotFound, Conflict."""
+        routes = self._leader().routes
+        is_operator = call.rights.has("operator:write")
         routes.refresh()
         owners = {
             each.claim.namespace for each in routes.backends.values() if each.claim.route.host == request.host
         }
-        if not (namespace_of(request.namespace) in owners or (owners and is_operator)):
+        is_owner = namespace_of(request.namespace) in owners
+        if not owners or not (is_owner or is_operator):
             raise NotFound(f"there is no route for {request.host[:260]!r}")
         rows = self._context.state.routes.certificates
         if request.replace:
             served = routes.served.get(request.host)
-            if (
-                not is_operator
-                or served is None
-                or (row := rows.get(f"{served.source}/{request.host}")) is None
-            ):
+            row = rows.get(f"{served.source}/{request.host}") if served is not None else None
+            if not is_operator or row is None:
                 raise Conflict(
                     "only an operator can replace a certificate, and only one from ACME or the cluster"
                 )
@@ -101,22 +102,23 @@ class IngressEndpoints:
 
     @handles(api.INGRESS_ROOT)
     async def root(self, request: api.Query, call: Call) -> api.IngressRootResponse:
-        """Raises: NotFound."""
+        """The root certificate of the cluster's authority for routes. Raises: NotFound."""
         if (authority := self._context.state.table("authorities").get(AUTHORITY)) is None:
             raise NotFound("the certificate authority for routes is created when a route first needs it")
         return api.IngressRootResponse(index=authority.modify_index, root=authority.signing_root.certificate)
 
     @handles(api.INGRESS_STATUS)
     async def status(self, request: api.Query, call: Call) -> api.IngressStatusResponse:
-        state, settings = self._context.state, self._context.state.routes.settings
+        state = self._context.state
+        settings = self._context.state.routes.settings
         return api.IngressStatusResponse(
             index=state.index, nodes=tuple(self._status().nodes), acme=settings.acme, ui=settings.ui
         )
 
     @handles(api.INGRESS_APPROVE)
     async def approve(self, request: api.IngressApproveRequest, call: Call) -> api.Empty:
-        """A node that was garbage collected may come back, so its approval can be revoked by its id. Raises:
-        NotFound."""
+        """Approve an ingress node, or revoke its approval. Raises: NotFound."""
+        # a node that was garbage collected may come back, so its approval can be revoked by its id
         if request.revoke and request.id in self._context.state.routes.settings.approved:
             return await self._propose(IngressApprove(time_ns=0, node_id=request.id))
         node = find(self._context.state, "node", request.id)
@@ -126,7 +128,7 @@ class IngressEndpoints:
 
     @handles(api.INGRESS_ACME)
     async def acme(self, request: api.IngressAcmeRequest, call: Call) -> api.Empty:
-        """Raises: InvalidInput."""
+        """Register the ACME account or, without settings, remove it. Raises: InvalidInput."""
         if (acme := request.acme) is None:
             return await self._propose(IngressAcmePut(time_ns=0))
         for text, form, what in (
@@ -146,9 +148,11 @@ class IngressEndpoints:
 
     @handles(api.INGRESS_UI)
     async def ui(self, request: api.IngressUiRequest, call: Call) -> api.Empty:
-        """Raises: InvalidInput, Conflict."""
-        if (route := request.route) is not None:
-            check_route(route, report := Report())
+        """Set or remove the route of the web UI. Raises: InvalidInput, Conflict."""
+        route = request.route
+        if route is not None:
+            report = Report()
+            check_route(route, report)
             is_plain = (
                 route == Route(host=route.host, tls=route.tls, allow=route.allow) and route.tls != NO_TLS
             )
@@ -165,9 +169,13 @@ class IngressEndpoints:
 
     @handles(api.NODE_WATCH_INGRESS)
     async def watch(self, request: api.IngressWatchRequest, call: Call) -> api.IngressWatchResponse:
-        """A node that is not approved gets no routes. Raises: NotFound, PermissionDenied."""
-        context, wait_s = self._context, min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
-        until_s, known = context.clock.mono_s() + wait_s, (request.config_version, request.pools_version)
+        """Take an ingress node's report, and wait for a configuration or upstreams that it does not have yet.
+
+        A node that is not approved gets no routes. Raises: NotFound, PermissionDenied.
+        """
+        context = self._context
+        wait_s = min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
+        until_s = context.clock.mono_s() + wait_s
         authenticate(context.state, request.node_id, request.secret_id)
         self._leader().routes.heard(request.node_id, request.report, wait_s)
         while True:
@@ -175,18 +183,21 @@ class IngressEndpoints:
             if not routes.pools_version:
                 routes.refresh()
             is_approved = routes.is_approved(authenticate(context.state, request.node_id, request.secret_id))
-            versions = (
-                (routes.config_version, routes.pools_version) if is_approved else (_UNAPPROVED, _UNAPPROVED)
-            )
-            if versions != known or (left_s := until_s - context.clock.mono_s()) <= 0:
+            config_version = routes.config_version if is_approved else _UNAPPROVED
+            pools_version = routes.pools_version if is_approved else _UNAPPROVED
+            has_new_config = config_version != request.config_version
+            has_new_pools = pools_version != request.pools_version
+            left_s = until_s - context.clock.mono_s()
+            if has_new_config or has_new_pools or left_s <= 0:
                 break
             await routes.changed.wait_past(routes.changed.value, left_s)
-        config, pools = (routes.config, routes.pools) if is_approved else (IngressConfig(), {})
+        config = routes.config if is_approved else IngressConfig()
+        pools = routes.pools if is_approved else {}
         return api.IngressWatchResponse(
             index=context.state.index,
-            config_version=versions[0],
-            pools_version=versions[1],
-            config=config if versions[0] != known[0] else None,
-            pools=pools if versions[1] != known[1] else None,
+            config_version=config_version,
+            pools_version=pools_version,
+            config=config if has_new_config else None,
+            pools=pools if has_new_pools else None,
             suspected=routes.suspected if is_approved else (),
         )

@@ -23,39 +23,42 @@ def _set(draft: Draft, **fields: Any) -> None:
 
 @applies(IngressApprove)
 def apply_approve(draft: Draft, command: IngressApprove) -> None:
+    """Approve an ingress node or, without a proof, revoke its approval."""
     approved = Routes(draft.tables).settings.approved | {command.node_id: command.proof}
     _set(draft, approved={id_: proof for id_, proof in sorted(approved.items()) if proof})
 
 
 @applies(IngressAcmePut)
 def apply_acme(draft: Draft, command: IngressAcmePut) -> None:
-    """New settings may have removed the cause of failures, so all are retried at once."""
+    """Store the ACME account. That may have removed the cause of failed orders, so all are retried at once."""
     draft.changes.result = key_fault(draft, command.secret)
     if draft.changes.result is None:
         _set(draft, acme=command.acme, secret=command.secret, thumbprint=command.thumbprint)
         rows = draft.tables.certificates
-        for row in sorted(
-            (each for each in rows.values() if each.attempts.next_ns), key=lambda each: each.id
-        ):
+        waiting = [row for row in rows.values() if row.attempts.next_ns]
+        for row in sorted(waiting, key=lambda row: row.id):
             draft.put(rows, replace(row, attempts=Attempts()))
 
 
 @applies(IngressUiPut)
 def apply_ui(draft: Draft, command: IngressUiPut) -> None:
-    if command.route is not None and (found := Routes(draft.tables).conflicts([Claim(command.route)])):
-        draft.changes.result = Conflict(found[0])
-    else:
-        _set(draft, ui=command.route)
+    """Set or remove the route of the web UI, unless it conflicts with a job's."""
+    if command.route is not None:
+        conflicts = Routes(draft.tables).conflicts([Claim(command.route)])
+        if conflicts:
+            draft.changes.result = Conflict(conflicts[0])
+            return
+    _set(draft, ui=command.route)
 
 
 @applies(CertificatesUpdate)
 def apply_certificates(draft: Draft, command: CertificatesUpdate) -> None:
+    """Delete and store certificates, and record attempts; or nothing, if a key's encryption is outdated."""
     rows = draft.tables.certificates
-    draft.changes.result = next(
-        filter(None, (key_fault(draft, each.secret) for each in command.issued)), None
-    )
-    if draft.changes.result is not None:
-        return
+    for row in command.issued:
+        if fault := key_fault(draft, row.secret):
+            draft.changes.result = fault
+            return
     for id_ in command.deleted:
         draft.remove(rows, id_)
     for row in command.issued:

@@ -19,7 +19,7 @@ def replaced_jobs(state: State, request: JobRequest) -> tuple[str, ...]:
 
 
 def check_conflicts(submission: Submission) -> Iterable[str]:
-    """A job that its namespace refuses learns nothing about the routes of others."""
+    """Refuse routes that other jobs have. A job that its namespace refuses learns nothing about them."""
     if submission.limits:
         return ()
     replaced = replaced_jobs(submission.state, submission.request)

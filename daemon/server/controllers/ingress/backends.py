@@ -76,7 +76,7 @@ class Backend(NamedTuple):
 
     @property
     def pool(self) -> str:
-        """It changes with all that would make the instances wrong for a configuration that Caddy still has."""
+        """The key of its upstreams. It changes with all that would make them wrong for Caddy's old configuration."""
         claim = self.claim
         return hashlib.sha256(
             repr((claim.namespace, claim.job_id, claim.route.id, self.transport)).encode()
@@ -84,10 +84,14 @@ class Backend(NamedTuple):
 
 
 def address_of(node: Node | None) -> str:
-    return next((each.ip for each in node.node_resources.networks), "") if node is not None else ""
+    """The address of a node's first network, or ""."""
+    if node is None:
+        return ""
+    return next((network.ip for network in node.node_resources.networks), "")
 
 
 def backends_of(state: State, job: Job) -> list[Backend]:
+    """The backends of a job's routes, and of those that its older versions still serve."""
     instances = _Instances(state, job)
     backends = {claim.route.id: instances.backend(job, claim) for claim in job.claims}
     for number, groups in sorted(instances.groups.items(), reverse=True):
@@ -125,11 +129,14 @@ class _Instances:
             self._add(state, job, alloc)
 
     def _add(self, state: State, job: Job, alloc: Allocation) -> None:
+        """Add an allocation to each of its routes: as a usable instance, a fallback or a suspect."""
         registered = state.services.of_alloc(alloc.id)
         is_offered = bool(state.services.offered(alloc.id))
         if not is_offered and state.feature_level < SUSPECTS_SINCE:
             return
-        version = state.job_version(*job.key, alloc.job_version) if registered else None
+        if not registered:
+            return
+        version = state.job_version(*job.key, alloc.job_version)
         if version is None or (group := version.group(alloc.task_group)) is None:
             return
         for task, service, label in group.routed:
@@ -153,7 +160,10 @@ class _Instances:
                     self._suspects[route.id, *kind].append(upstream)
 
     def backend(self, version: Job, claim: Claim) -> Backend:
-        """In a deployment that changes the kind, the old one is used until the new one has an instance."""
+        """The backend of a claim.
+
+        If a deployment changes its transport or `strip_path`, the old kind is used until the new one has an instance.
+        """
         route = claim.route
         kinds = self._upstreams[route.id]
         declared = (_transport(version, version.group(claim.group), route), route.strip_path)
@@ -169,8 +179,9 @@ class _Instances:
             choices,
             key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served, bool(backend.suspects)),
         )
-        has_canaries = any(upstream.is_canary for upstream in choices[0].upstreams)
-        return chosen._replace(omits_canaries=has_canaries and chosen is not choices[0])
+        as_declared = choices[0]
+        has_canaries = any(upstream.is_canary for upstream in as_declared.upstreams)
+        return chosen._replace(omits_canaries=has_canaries and chosen is not as_declared)
 
 
 def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:
@@ -192,7 +203,8 @@ def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -
         retained = old.with_route(route)._replace(is_retained=True)
         if route.id not in backends or backends[route.id].claim.redirect_to:
             backends[route.id] = retained
-        for redirect in retained.claim.with_redirects()[1:]:
+        _, *redirects = retained.claim.with_redirects()
+        for redirect in redirects:
             backends.setdefault(redirect.route.id, Backend(redirect, Transport(), (), is_retained=True))
 
 
@@ -208,7 +220,10 @@ def _serve_meanwhile(
     old = former.get(covering.route.id) if covering is not None else None
     if old is None:
         related = [other for other in former.values() if changes.is_same_service(other.claim, claim)]
-        old = min(related, key=lambda other: other.claim.route.path != route.path, default=None)
+        same_path = [other for other in related if other.claim.route.path == route.path]
+        if not related:
+            return
+        old = (same_path or related)[0]
     elif not old.claim.route.strips_prefix:
         route = replace(route, strip_path=False)
     elif not route.is_protected:
@@ -216,7 +231,8 @@ def _serve_meanwhile(
         del backends[route.id]
         return
     has_last_resort = backend.or_fallbacks().is_served or backend.suspects
-    if old is None or not (old.is_served or (old.suspects and not has_last_resort)):
+    is_old_better = old.is_served or (old.suspects and not has_last_resort)
+    if not is_old_better:
         return
     guard = old.claim.route
     if covering is None:
@@ -263,7 +279,7 @@ def _has_deployed(version: Job, claim: Claim) -> bool:
 
 
 def _handed_over(state: State, *rivals: Backend) -> Backend:
-    """A job that is being replaced serves its route until the deployment of its successor has succeeded."""
+    """Choose between two jobs with one route: the older serves it until the newer one's deployment has succeeded."""
 
     def job_of(backend: Backend) -> Job:
         job = state.job(backend.claim.namespace, backend.claim.job_id)
@@ -299,19 +315,21 @@ def allocs_at(state: State, claim: Claim, addresses: set[str]) -> Iterator[str]:
         version = state.job_version(claim.namespace, claim.job_id, alloc.job_version)
         if alloc.terminal or version is None or (group := version.group(alloc.task_group)) is None:
             continue
-        upstreams = filter(None, (_upstream(state, alloc, group, label) for _, _, label in group.routed))
-        if any(host_port(upstream.address, upstream.port) in addresses for upstream in upstreams):
-            yield alloc.id
+        for _, _, label in group.routed:
+            upstream = _upstream(state, alloc, group, label)
+            if upstream is not None and host_port(upstream.address, upstream.port) in addresses:
+                yield alloc.id
+                break
 
 
 def _upstream(state: State, alloc: Allocation, group: TaskGroup, label: str) -> Upstream | None:
-    label = PORT_PREFIX + label if group.has_own_network else label
+    """Where ingress nodes reach the allocation's port with this label; None if it has no usable address."""
+    if group.has_own_network:
+        label = PORT_PREFIX + label
     port = next((each for each in alloc.allocated_resources.shared.ports if each.label == label), None)
     if port is None:
         return None
     address = address_of(state.node(alloc.node_id)) if port.host_ip in ("", "0.0.0.0", "::") else port.host_ip
-    return (
-        Upstream(address, port.value, alloc.node_id, alloc.is_canary)
-        if parse_ip_without_zone(address)
-        else None
-    )
+    if not parse_ip_without_zone(address):
+        return None
+    return Upstream(address, port.value, alloc.node_id, alloc.is_canary)

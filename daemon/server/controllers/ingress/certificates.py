@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Any
 
 from msgspec.structs import asdict, replace
@@ -28,8 +28,9 @@ from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.renewal_info import RenewalInfo
-from daemon.server.controllers.ingress.routes import CLIENT_ID, DEFAULT_ID, RouteController
+from daemon.server.controllers.ingress.routes import CLIENT_ID, DEFAULT_ID, RouteController, Served
 from daemon.state.commands import CertificatesUpdate, IngressAcmePut
+from daemon.state.table import Table
 from plugins.loops import keep_running
 
 #: the request and the result of daemon/acme_client.py.
@@ -46,7 +47,7 @@ _RETRY_AFTER_MAX_S = 7 * 86400
 
 
 async def ask_acme(request: dict[str, Any]) -> dict[str, Any]:
-    """See `AskAcme`."""
+    """Run the ACME client for one request. A failure is returned under the key `problem`."""
     try:
         return dict(json.loads(await run_helper("daemon.acme_client", request, _DEADLINE_S)))
     except (OSError, ValueError) as error:
@@ -63,7 +64,7 @@ def due_ns(row: HostCertificate | None, issuer: str) -> int:
 
 
 def _must_sign(row: HostCertificate | None, root_id: str, now_ns: int) -> bool:
-    """Also if a clock that was ahead has issued it, so that it is not valid yet."""
+    """Whether a certificate is due, or is not valid yet because a clock that was ahead has issued it."""
     is_from_future = row is not None and row.issued_ns > now_ns + _CLOCK_SLACK_NS
     return is_from_future or due_ns(row, root_id) <= now_ns
 
@@ -77,7 +78,7 @@ def _wait_ns(failures: int, first_s: int, longest_s: int) -> int:
 
 
 class CertificateController(Controller):
-    """Idle without routes."""
+    """Signs, orders and deletes the certificates of routes. Idle without routes."""
 
     log = logging.getLogger("encamp.ingress")
     failure = "storing the certificates of routes failed and will be retried"
@@ -103,58 +104,91 @@ class CertificateController(Controller):
             await keep_running("certificates", super().run)
 
     async def reconcile(self) -> float | None:
+        """Store what the leader can issue or delete by itself. When nothing of that is left, order by ACME."""
         self._routes.refresh()
         served = self._routes.served
         view = self._context.state.routes
         now_ns = self._context.clock.wall_ns()
         rows = view.certificates
         acme = view.settings.acme
+        own = self._signed_by_cluster()
+        root_ids = {}
+        for name in sorted(set(own.values())):
+            authority = await self._authorities.ensure(name)
+            root_ids[name] = authority.signing_root.id
+        ordered: set[str] = set()
+        if acme is not None:
+            ordered = {f"{ACME}/{host}" for host, certificate in served.items() if certificate.wanted == ACME}
+
+        due = [(id_, name) for id_, name in own.items() if _must_sign(rows.get(id_), root_ids[name], now_ns)]
+        unused = (row for row in rows.values() if row.id not in own and row.id not in ordered)
+        deleted = sorted(row.id for row in unused if max(row.expires_ns, row.attempts.next_ns) < now_ns)
+        copies = tuple(self._missing_copies(served.values(), rows, now_ns))
+        if due or deleted or copies:
+            issued = tuple(self._sign(id_, name, root_ids[name]) for id_, name in due[:_BATCH])
+            await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
+            return 0
+
+        if acme is not None and not self._context.state.volumes.writer.is_rehearsal:
+            ordered_rows = {id_: rows.get(id_) for id_ in sorted(ordered)}
+            self._refresh_renewal_info(ordered_rows.values(), acme, now_ns)
+            wait_s = self._start_orders(ordered_rows, acme, now_ns)
+            if wait_s is not None:
+                return wait_s
+        return _RECHECK_S if rows else None
+
+    def _signed_by_cluster(self) -> dict[str, str]:
+        """The ids of the certificates that the cluster signs itself, each with the name of its authority."""
+        served = self._routes.served
         own = {
-            f"{CLUSTER}/{host}": AUTHORITY for host, each in served.items() if each.source in ("", CLUSTER)
+            f"{CLUSTER}/{host}": AUTHORITY
+            for host, certificate in served.items()
+            if certificate.source in ("", CLUSTER)
         }
         if served:
             own[DEFAULT_ID] = AUTHORITY
-        if any(each.transport.authority == MESH for each in self._routes.config.frontends):
+        if any(frontend.transport.authority == MESH for frontend in self._routes.config.frontends):
             own[CLIENT_ID] = MESH
-        roots = {
-            name: (await self._authorities.ensure(name)).signing_root.id for name in sorted(set(own.values()))
-        }
-        ordered = {
-            f"{ACME}/{host}" for host, each in served.items() if each.wanted == ACME and acme is not None
-        }
-        due = [id_ for id_, name in own.items() if _must_sign(rows.get(id_), roots[name], now_ns)]
-        unused = (each for each in rows.values() if each.id not in own and each.id not in ordered)
-        deleted = sorted(each.id for each in unused if max(each.expires_ns, each.attempts.next_ns) < now_ns)
-        copies = tuple(
-            self._row(each.copy_id, each.pair.chain, each.pair.key, each.source, each.expires_ns)
-            for each in served.values()
-            if each.copy_id
-            and each.pair
-            and each.expires_ns > now_ns
-            and not _is_copy(rows.get(each.copy_id), each.source, each.pair.chain)
-        )
-        if due or deleted or copies:
-            issued = tuple(self._sign(id_, own[id_], roots[own[id_]]) for id_ in due[:_BATCH])
-            await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
-            return 0
-        if acme is not None and not self._context.state.volumes.writer.is_rehearsal:
-            known = filter(None, map(rows.get, sorted(ordered)))
-            issued_rows = [row for row in known if row.issuer == acme.directory]
-            if not self._is_asking and (asked := self._renewal_info.due(issued_rows, now_ns)):
-                self._is_asking = True
-                self._scope.spawn(self._ask_for_renewal_info(asked, acme), "renewal information")
-            for at_ns, id_ in sorted(
-                (self._order_ns(rows.get(id_), acme), id_) for id_ in ordered - self._busy
-            ):
-                if at_ns > now_ns:
-                    return min(_RECHECK_S, (at_ns - now_ns) / NS_PER_S)
-                if len(self._busy) >= _AT_ONCE or not self._is_served():
-                    return 0.5
-                self._busy.add(id_)
-                self._scope.spawn(self._attempt(id_, acme), id_)
-        return _RECHECK_S if rows else None
+        return own
+
+    def _missing_copies(
+        self, certificates: Iterable[Served], rows: Table[str, HostCertificate], now_ns: int
+    ) -> Iterator[HostCertificate]:
+        """New rows for the valid certificates from variables whose copies are missing or outdated."""
+        for served in certificates:
+            pair = served.pair
+            if not served.copy_id or pair is None or served.expires_ns <= now_ns:
+                continue
+            if not _is_copy(rows.get(served.copy_id), served.source, pair.chain):
+                yield self._row(served.copy_id, pair.chain, pair.key, served.source, served.expires_ns)
+
+    def _refresh_renewal_info(
+        self, rows: Iterable[HostCertificate | None], acme: AcmeSettings, now_ns: int
+    ) -> None:
+        """Ask the authority in the background when to renew its certificates, if that question is due."""
+        if self._is_asking:
+            return
+        issued = [row for row in rows if row is not None and row.issuer == acme.directory]
+        if due := self._renewal_info.due(issued, now_ns):
+            self._is_asking = True
+            self._scope.spawn(self._ask_for_renewal_info(due, acme), "renewal information")
+
+    def _start_orders(
+        self, rows: dict[str, HostCertificate | None], acme: AcmeSettings, now_ns: int
+    ) -> float | None:
+        """Start the orders that are due. Returns the seconds until the next check; None if all have started."""
+        schedule = sorted((self._order_ns(rows[id_], acme), id_) for id_ in rows.keys() - self._busy)
+        for at_ns, id_ in schedule:
+            if at_ns > now_ns:
+                return min(_RECHECK_S, (at_ns - now_ns) / NS_PER_S)
+            if len(self._busy) >= _AT_ONCE or not self._is_served():
+                return 0.5
+            self._busy.add(id_)
+            self._scope.spawn(self._attempt(id_, acme), id_)
+        return None
 
     def _order_ns(self, row: HostCertificate | None, acme: AcmeSettings) -> int:
+        """When to order a certificate: at the usual time, or earlier if the authority asks for that."""
         usual_ns = due_ns(row, acme.directory)
         if row is None:
             return usual_ns
@@ -208,8 +242,12 @@ class CertificateController(Controller):
         return self._row(id_, chain, key, root_id, signed.expires_ns)
 
     def _account_key(self) -> str:
+        """The private key of the ACME account, or a new one if there is no account yet."""
         secret = self._context.state.routes.settings.secret
-        return self._tokens.encrypter.open_secret("ingress", "", secret) if secret else self._new_key()[0]
+        if secret:
+            return self._tokens.encrypter.open_secret("ingress", "", secret)
+        private_key, _ = self._new_key()
+        return private_key
 
     async def register(self, acme: AcmeSettings, *, accepts_terms: bool) -> IngressAcmePut:
         """Create or update the account, with the key that it has had. Raises: InvalidInput."""
@@ -231,6 +269,7 @@ class CertificateController(Controller):
         )
 
     async def _attempt(self, id_: str, acme: AcmeSettings) -> None:
+        """Order one certificate, and store a failure unless the settings have changed meanwhile."""
         try:
             if (failed := await self._order(id_, acme)) is not None:
                 self.log.warning("no certificate for %s: %s", id_, failed.problem)
@@ -251,15 +290,17 @@ class CertificateController(Controller):
         now_ns = self._context.clock.wall_ns
         tried = (view.certificates.get(id_) or HostCertificate(id=id_)).attempts
         request = asdict(acme) | {"host": id_.partition("/")[2], "thumbprint": view.settings.thumbprint}
-        if not acme.skip_check and (problem := (await self._ask(request | {"step": "check"})).get("problem")):
-            next_ns = now_ns() + _wait_ns(tried.checks, *_AFTER_CHECK_S)
-            return replace(tried, checks=tried.checks + 1, next_ns=next_ns, problem=problem)
+        if not acme.skip_check:
+            result = await self._ask(request | {"step": "check"})
+            if problem := result.get("problem"):
+                next_ns = now_ns() + _wait_ns(tried.checks, *_AFTER_CHECK_S)
+                return replace(tried, checks=tried.checks + 1, next_ns=next_ns, problem=problem)
         next_ns = now_ns() + _wait_ns(tried.orders, *_AFTER_ORDER_S)
         tried = Attempts(
             orders=tried.orders + 1, next_ns=next_ns, problem=tried.problem if tried.orders else ""
         )
         await self._store(attempts={id_: tried})
-        key = self._new_key()[0]
+        key, _ = self._new_key()
         result = await self._ask(request | {"step": "order", "account_key": self._account_key(), "key": key})
         if problem := result.get("problem"):
             told_ns = now_ns() + int(min(result.get("retry_after_s", 0), _RETRY_AFTER_MAX_S) * NS_PER_S)

@@ -20,7 +20,7 @@ _INTERVAL_S = 1.0
 
 
 class RouteFailureController(Controller):
-    """Idle without routes. It is apart from `RouteController`, which must never wait for the log."""
+    """Stores which routes fail. It is apart from `RouteController`, which must never wait for the log."""
 
     log = logging.getLogger("encamp.ingress")
     failure = "recording the failures of routes failed and will be retried"
@@ -38,17 +38,24 @@ class RouteFailureController(Controller):
             self.wake()
 
     async def reconcile(self) -> float | None:
+        """Note the allocations that hang, and store the failures of routes that have begun, changed or ended."""
         state = self._context.state
         stored = {row.key: row.routes for row in state.table("failing_routes").values()}
         self._is_idle = not (stored or state.routes.claims)
-        state.hanging_allocs = frozenset(() if self._is_idle else self._hanging_allocs())
         if self._is_idle:
+            state.hanging_allocs = frozenset()
             return None
-        found = self._failing({id_ for routes in stored.values() for id_ in routes})
-        changed = [key for key in sorted(stored.keys() | found.keys()) if stored.get(key) != found.get(key)]
+        state.hanging_allocs = frozenset(self._hanging_allocs())
+        failures = self._failing({id_ for routes in stored.values() for id_ in routes})
+        changed = [
+            key for key in sorted(stored.keys() | failures.keys()) if stored.get(key) != failures.get(key)
+        ]
         if changed and state.feature_level >= FailingRoutesPut.since:
             rows = tuple(
-                FailingRoutes(namespace=key[0], job_id=key[1], routes=found.get(key, {})) for key in changed
+                FailingRoutes(
+                    namespace=namespace, job_id=job_id, routes=failures.get((namespace, job_id), {})
+                )
+                for namespace, job_id in changed
             )
             await self._context.propose(FailingRoutesPut(time_ns=self._context.clock.now_ns(), rows=rows))
         return _INTERVAL_S
@@ -65,16 +72,17 @@ class RouteFailureController(Controller):
                 yield from allocs_at(self._context.state, backend.claim, addresses)
 
     def _failing(self, stored_ids: set[str]) -> dict[JobKey, dict[str, RouteFailure]]:
+        """The current failures, by job and route. `stored_ids`: the routes that have been failing so far."""
         routes = self._routes
         state = self._context.state
         status = Status(state, routes, self._context.clock.wall_ns())
         reports = self._reports()
         # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
         is_unserved = status.is_broken and bool(state.routes.settings.approved)
-        suspects = {
-            id_ for report in reports for id_, rate in report.error_rates.items() if rate.is_failing
-        } | stored_ids
-        found: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
+        suspects = set(stored_ids)
+        for report in reports:
+            suspects.update(id_ for id_, rate in report.error_rates.items() if rate.is_failing)
+        failures: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
         for id_, backend in routes.backends.items():
             failure = routes.failure_of(backend, reports) if id_ in suspects else None
             if problem := routes.problems.get(id_):
@@ -84,5 +92,5 @@ class RouteFailureController(Controller):
             elif failure is None and (fault := status.certificate_fault(backend.claim.route)):
                 failure = RouteFailure(text=f"route {id_} {fault}")
             if failure is not None:
-                found[backend.claim.namespace, backend.claim.job_id][id_] = failure
-        return dict(found)
+                failures[backend.claim.namespace, backend.claim.job_id][id_] = failure
+        return dict(failures)

@@ -38,7 +38,7 @@ def current_failure(
     is_deploying: bool,
     now_ns: int,
 ) -> RouteFailure | None:
-    """`stored` itself, if that is still good enough."""
+    """The failure of a route now; None if it works. It is `stored` itself while that needs no update."""
     route_id = backend.claim.route.id
     rates = _rates(route_id, reports)
     is_failing = bool(backend.upstreams) and any(rate.is_failing for rate in rates)
@@ -49,14 +49,19 @@ def current_failure(
         has_recovered = any(rate.has_success and rate.errors < rate.requests for rate in rates)
         # a correction must be able to become healthy without traffic, but the same version proves nothing
         is_replaced = job_version != stored.job_version and set(instances).isdisjoint(stored.instances)
-        is_replaced &= not is_deploying and not any(rate.errors for rate in rates)
-        return None if has_recovered or is_replaced or now_ns > stored.time_ns + _KEPT_NS else stored
+        is_corrected = is_replaced and not is_deploying and not any(rate.errors for rate in rates)
+        has_expired = now_ns > stored.time_ns + _KEPT_NS
+        if has_recovered or is_corrected or has_expired:
+            return None
+        return stored
     share = error_share(route_id, reports)
     is_total = share >= _TOTAL_SHARE
-    if stored is not None and now_ns < stored.time_ns + _UPDATE_NS and (stored.is_total or not is_total):
-        return stored
-    if stored is not None and not set(instances).isdisjoint(stored.instances):
-        job_version = stored.job_version  # a correction may be on its way
+    if stored is not None:
+        has_become_total = is_total and not stored.is_total
+        if now_ns < stored.time_ns + _UPDATE_NS and not has_become_total:
+            return stored
+        if not set(instances).isdisjoint(stored.instances):
+            job_version = stored.job_version  # a correction may be on its way
     return RouteFailure(
         text=f"{share:.0%} of the requests for {route_id} fail ({_cause(route_id, reports)})",
         is_total=is_total,

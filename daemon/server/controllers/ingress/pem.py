@@ -63,7 +63,7 @@ def _suits_tls(leaf: x509.Certificate) -> bool:
 
 @lru_cache(4096)
 def checked(chain: str, key: str) -> Checked:
-    """The pair is written anew, without any other text of its files. Raises: InvalidInput."""
+    """Check a chain and its key, and encode them anew, without other text of their files. Raises: InvalidInput."""
     try:
         certificates = x509.load_pem_x509_certificates(chain.encode())
         leaf = certificates[0]

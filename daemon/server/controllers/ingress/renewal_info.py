@@ -22,7 +22,7 @@ class _Times(NamedTuple):
 
 
 class RenewalInfo:
-    """Times are those of the day."""
+    """When to renew each certificate, and when to ask about it again, by the time of day."""
 
     def __init__(self) -> None:
         #: by certificate chain.
@@ -42,7 +42,7 @@ class RenewalInfo:
     def note(
         self, rows: Sequence[HostCertificate], answers: Mapping[str, Mapping[str, float]], now_ns: int
     ) -> None:
-        """`answers`: by id, with `renew_s` and `ask_s` as far as the authority has given them."""
+        """Keep the authority's answers, which are by id, and may each have `renew_s` and `ask_s`."""
         for row in rows:
             answer = answers.get(row.id, {})
             renew_ns = int(answer["renew_s"] * NS_PER_S) if "renew_s" in answer else self.renew_ns(row)

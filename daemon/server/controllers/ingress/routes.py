@@ -69,6 +69,25 @@ class Served(NamedTuple):
     copy_id: str = ""
 
 
+class _Heard(NamedTuple):
+    """The last report of an ingress node."""
+
+    report: IngressReport
+    expires_s: float
+
+
+class _Outdated(NamedTuple):
+    """An outdated configuration that an ingress node still has."""
+
+    since_s: float
+    version: str
+
+
+class _StoredCertificate(NamedTuple):
+    pair: KeyPair | None = None
+    expires_ns: int = 0
+
+
 def _version(value: Any) -> str:
     return hashlib.sha256(encode(value)).hexdigest()[:32]
 
@@ -79,7 +98,7 @@ def _configured(backends: dict[str, Backend]) -> list[tuple[Claim, Transport]]:
 
 
 class RouteController(Controller):
-    """Call `refresh` before reading its attributes."""
+    """The configuration and the upstreams for the ingress nodes. Call `refresh` before reading its attributes."""
 
     log = logging.getLogger("encamp.ingress")
     failure = "the routes cannot be updated"
@@ -109,10 +128,9 @@ class RouteController(Controller):
         self.problems: dict[str, str] = {}
         #: by host name.
         self.served: dict[str, Served] = {}
-        #: by node: its report, and until when that counts.
-        self._reports: dict[str, tuple[IngressReport, float]] = {}
-        #: by node: since when it has had an outdated configuration, and which.
-        self._behind: dict[str, tuple[float, str]] = {}
+        #: by node.
+        self._reports: dict[str, _Heard] = {}
+        self._behind: dict[str, _Outdated] = {}
         self._variables: set[tuple[str, str]] = set()
         self._began_s = context.clock.mono_s()
         self.reset()
@@ -168,7 +186,7 @@ class RouteController(Controller):
         )
 
     async def run(self) -> None:
-        """A fault here must not end the server."""
+        """Reconcile, and restart after a fault, which must not end the server."""
         await keep_running("routes", super().run)
 
     async def reconcile(self) -> None:
@@ -188,7 +206,8 @@ class RouteController(Controller):
         self._with_suspects = self._of_jobs.keys() & state.services.silent.keys()
         before = _configured(self.backends)
         self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
-        self._is_stale |= _configured(self.backends) != before
+        if _configured(self.backends) != before:
+            self._is_stale = True
         if self._is_stale:
             self.config = self._config()
             self._is_stale = False
@@ -203,8 +222,10 @@ class RouteController(Controller):
         self.changed.notify()
 
     def _of_ui(self) -> list[Backend]:
+        """The backend of the web UI, which the servers serve, if it has a route."""
         state = self._context.state
-        if (route := state.routes.settings.ui) is None or not self._server.acl.enabled:
+        route = state.routes.settings.ui
+        if route is None or not self._server.acl.enabled:
             return []
         hosts = sorted(parse_address(each.rpc_address).host for each in state.servers() if each.rpc_address)
         port = self._server.inherited.get("ports.http", Ports().http)
@@ -212,6 +233,7 @@ class RouteController(Controller):
         return [Backend(Claim(route), Transport(authority=HTTPS, server_name=SERVER_NAME), upstreams)]
 
     def _config(self) -> IngressConfig:
+        """Build the configuration from the backends. This also renews `problems` and `served`."""
         state = self._context.state
         frontends = []
         self._variables = set()
@@ -234,50 +256,66 @@ class RouteController(Controller):
                     pool=backend.pool,
                 )
             )
-        used = filter(
-            None,
-            map(state.table("authorities").get, sorted({each.transport.authority for each in frontends})),
-        )
         now_ns = self._context.clock.wall_ns()
-        roots = {each.name: "".join(root.certificate for root in each.trusted(now_ns)) for each in used}
+        roots = {}
+        for name in sorted({frontend.transport.authority for frontend in frontends}):
+            authority = state.table("authorities").get(name)
+            if authority is not None:
+                roots[name] = "".join(root.certificate for root in authority.trusted(now_ns))
         return IngressConfig(
             frontends=tuple(frontends),
             certificates={host: each.pair for host, each in self.served.items() if each.pair is not None},
-            default_certificate=self._stored(DEFAULT_ID)[0] if self.served else None,
+            default_certificate=self._stored(DEFAULT_ID).pair if self.served else None,
             roots=roots,
-            client=self._stored(CLIENT_ID)[0] if MESH in roots else None,
+            client=self._stored(CLIENT_ID).pair if MESH in roots else None,
             thumbprint=state.routes.settings.thumbprint,
         )
 
-    def _stored(self, id_: str) -> tuple[KeyPair | None, int]:
+    def _stored(self, id_: str) -> _StoredCertificate:
+        """A certificate from the state, with its key decrypted. It has no `pair` if none was issued."""
         rows = self._context.state.routes.certificates
-        if (row := rows.get(id_)) is None or row.secret is None:
-            return None, 0
-        return KeyPair(
-            chain=row.chain, key=self._encrypter.open_secret(rows.name, id_, row.secret)
-        ), row.expires_ns
+        row = rows.get(id_)
+        if row is None or row.secret is None:
+            return _StoredCertificate()
+        key = self._encrypter.open_secret(rows.name, id_, row.secret)
+        return _StoredCertificate(KeyPair(chain=row.chain, key=key), row.expires_ns)
+
+    def _from_variable(self, claim: Claim) -> Served:
+        """The certificate in the variable that `tls` names or, if that is wrong, the copy of the last good one."""
+        from daemon.server.controllers.ingress.pem import checked
+
+        host = claim.route.host
+        path = claim.route.tls
+        copy_id = f"variable/{claim.namespace}/{host}"
+        try:
+            items = self._items(claim, path)
+        except InvalidInput as error:
+            # a job that cannot read the variable must not get its copy either
+            return Served(path, problem=f"variable {path}: {error.message}")
+        try:
+            own = checked(items.get("certificate", ""), items.get("key", ""))
+            if not own.covers(host):
+                raise InvalidInput(f"the certificate is not valid for {host}")
+            if own.expires_ns <= self._context.clock.wall_ns():
+                raise InvalidInput("the certificate has expired")
+            return Served(path, path, own.pair, own.expires_ns, copy_id=copy_id)
+        except InvalidInput as error:
+            problem = f"variable {path}: {error.message}"
+        copy = self._stored(copy_id)
+        if copy.pair is None:
+            return Served(path, problem=problem)
+        return Served(path, path, copy.pair, copy.expires_ns, f"{problem}; the previous one stays in use")
 
     def _certificate(self, claim: Claim) -> Served:
+        """The best certificate that there is for a route: from its variable, from ACME, or from the cluster."""
         host = claim.route.host
         wanted = claim.route.tls
         problem = ""
         if wanted not in TLS_MODES:
-            from daemon.server.controllers.ingress.pem import checked
-
-            items = None
-            copy_id = f"variable/{claim.namespace}/{host}"
-            try:
-                items = self._items(claim, wanted)
-                own = checked(items.get("certificate", ""), items.get("key", ""))
-                if own.covers(host) and own.expires_ns > self._context.clock.wall_ns():
-                    return Served(wanted, wanted, own.pair, own.expires_ns, copy_id=copy_id)
-                raise InvalidInput(
-                    "the certificate " + ("has expired" if own.covers(host) else f"is not valid for {host}")
-                )
-            except InvalidInput as error:
-                problem = f"variable {wanted}: {error.message}"
-            if items is not None and (last := self._stored(copy_id))[0] is not None:
-                return Served(wanted, wanted, *last, f"{problem}; the previous one stays in use")
+            served = self._from_variable(claim)
+            if served.pair is not None:
+                return served
+            problem = served.problem
         sources = (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER)
         for source in sources:
             pair, expires_ns = self._stored(f"{source}/{host}")
@@ -286,23 +324,24 @@ class RouteController(Controller):
         return Served(wanted, problem=problem)
 
     def _credentials(self, claim: Claim) -> tuple[str, ...]:
+        """The values of `Authorization` that a route accepts; none, and a problem, if its variable is wrong."""
         path = claim.route.basic_auth
         try:
             users = self._items(claim, path)
-            if any(
-                not each or each.startswith(("$2a$", "$2b$", "$2y$", "$apr1$")) for each in users.values()
-            ):
-                raise InvalidInput("each item must be a password, and neither empty nor a hash")
+            for password in users.values():
+                if not password or password.startswith(("$2a$", "$2b$", "$2y$", "$apr1$")):
+                    raise InvalidInput("each item must be a password, and neither empty nor a hash")
         except InvalidInput as error:
             self.problems[claim.route.id] = (
                 f"all requests are refused, because of variable {path}: {error.message}"
             )
             return ()
-        return tuple(f"Basic {b64encode(':'.join(each).encode()).decode()}" for each in sorted(users.items()))
+        logins = (f"{user}:{password}".encode() for user, password in sorted(users.items()))
+        return tuple(f"Basic {b64encode(login).decode()}" for login in logins)
 
     def _items(self, claim: Claim, path: str) -> dict[str, str]:
-        """Raises: InvalidInput."""
-        key = claim.namespace or "default", path
+        """Read a variable with the rights of the claim's job, if any, and follow its changes. Raises: InvalidInput."""
+        key = (claim.namespace or "default", path)
         self._variables.add(key)
         variable = self._context.state.variables.get(*key)
         workload = Workload(
@@ -319,16 +358,17 @@ class RouteController(Controller):
     # the ingress nodes
 
     def is_approved(self, node: Node) -> bool:
-        """A development agent has no other nodes than its own."""
+        """Whether the node may serve routes. The only node of a development agent needs no approval."""
         return self._server.dev or self._context.state.routes.is_approved(node)
 
     def heard(self, node_id: str, report: IngressReport, wait_s: float) -> None:
+        """Keep the report of an ingress node, which sends its next one within `wait_s`."""
         now_s = self._context.clock.mono_s()
-        self._reports[node_id] = report, now_s + wait_s + _LATE_S
+        self._reports[node_id] = _Heard(report, now_s + wait_s + _LATE_S)
         if report.version == self.config_version:
             self._behind.pop(node_id, None)
-        elif node_id not in self._behind or self._behind[node_id][1] != report.version:
-            self._behind[node_id] = now_s, report.version
+        elif node_id not in self._behind or self._behind[node_id].version != report.version:
+            self._behind[node_id] = _Outdated(now_s, report.version)
 
     def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
         """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""
@@ -344,7 +384,8 @@ class RouteController(Controller):
 
     def is_stuck(self, node_id: str) -> bool:
         """Whether the node has kept an outdated configuration for longer than loading one takes."""
-        return node_id in self._behind and self._context.clock.mono_s() > self._behind[node_id][0] + _LOAD_S
+        outdated = self._behind.get(node_id)
+        return outdated is not None and self._context.clock.mono_s() > outdated.since_s + _LOAD_S
 
     @property
     def is_new(self) -> bool:
@@ -355,7 +396,12 @@ class RouteController(Controller):
         """The nodes that are approved or ask for routes, with their current reports."""
         state = self._context.state
         now_s = self._context.clock.mono_s()
-        self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
-        self._behind = {id_: each for id_, each in self._behind.items() if id_ in self._reports}
-        nodes = filter(None, map(state.node, sorted({*state.routes.settings.approved, *self._reports})))
-        return [(each, self._reports[each.id][0] if each.id in self._reports else None) for each in nodes]
+        self._reports = {id_: heard for id_, heard in self._reports.items() if heard.expires_s > now_s}
+        self._behind = {id_: outdated for id_, outdated in self._behind.items() if id_ in self._reports}
+        nodes = []
+        for node_id in sorted({*state.routes.settings.approved, *self._reports}):
+            node = state.node(node_id)
+            heard = self._reports.get(node_id)
+            if node is not None:
+                nodes.append((node, heard.report if heard else None))
+        return nodes

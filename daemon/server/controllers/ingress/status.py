@@ -31,16 +31,20 @@ _NO_ACCOUNT = (
 
 
 def route_warnings(state: State, job: Job) -> Iterator[str]:
+    """Warn where another job wants another certificate for the same host name."""
     for claim in job.claims:
         for other in state.routes.others(claim):
-            if NO_TLS != claim.route.tls != other.route.tls != NO_TLS:
+            both_use_tls = NO_TLS not in (claim.route.tls, other.route.tls)
+            if both_use_tls and claim.route.tls != other.route.tls:
                 first = min(claim.route, other.route, key=lambda each: each.id)
                 yield f"job {other.job_id!r} has another tls for {first.host}; that of the route {first.id} is used"
 
 
 def _instances(backend: Backend) -> int:
-    """Those that get the route's requests."""
-    return sum(bool(backend.claim.route.canary_percent) or not each.is_canary for each in backend.upstreams)
+    """How many instances get the route's requests."""
+    if backend.claim.route.canary_percent:
+        return len(backend.upstreams)
+    return sum(not upstream.is_canary for upstream in backend.upstreams)
 
 
 def _alert(claim: Claim, name: str, summary: str, *, is_critical: bool) -> Alert:
@@ -55,7 +59,7 @@ def _alert(claim: Claim, name: str, summary: str, *, is_critical: bool) -> Alert
 
 
 class Status:
-    """The picture at one moment. `now_ns` is the time of day."""
+    """The status of routes and ingress nodes at one moment. `now_ns` is the time of day."""
 
     def __init__(self, state: State, routes: RouteController, now_ns: int) -> None:
         routes.refresh()
@@ -64,7 +68,7 @@ class Status:
         self._routes = routes
         self._now_ns = now_ns
         known = routes.nodes()
-        self.nodes = sorted((self._node(*each) for each in known), key=lambda each: each.name)
+        self.nodes = sorted((self._node(node, report) for node, report in known), key=lambda node: node.name)
         self._public_ports = {node.id: report.public_ports for node, report in known if report}
         self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
 
@@ -100,21 +104,25 @@ class Status:
         )
 
     def _certificate(self, host: str) -> CertificateStatus:
-        served, next_ns = self._routes.served[host], 0
-        problem, left_ns = served.problem, served.expires_ns - self._now_ns
+        """The status of a host name's certificate, with what is wrong with it or its renewal."""
+        served = self._routes.served[host]
+        problem = served.problem
+        next_ns = 0
+        left_ns = served.expires_ns - self._now_ns
+        is_from_variable = served.source not in ("", *TLS_MODES)
         if served.wanted == ACME and self._view.settings.acme is not None:
             row = self._view.certificates.get(f"{ACME}/{host}") or HostCertificate(id="")
-            problem, next_ns = row.attempts.problem, row.attempts.next_ns or row.renew_ns
+            problem = row.attempts.problem
+            next_ns = row.attempts.next_ns or row.renew_ns
             if not problem and row.chain and left_ns < (row.expires_ns - row.renew_ns) // 2:
                 problem = "its renewal is overdue; see `encamp ingress status`"
         elif served.wanted == ACME and served.source != ACME:
             problem = _NO_ACCOUNT
-        elif (served.source == ACME or served.source not in ("", *TLS_MODES)) and left_ns < _WARNING_NS:
-            problem = problem or (
-                "it has expired"
-                if left_ns < 0
-                else "it expires within two weeks, and is not renewed automatically"
-            )
+        elif not problem and (served.source == ACME or is_from_variable):
+            if left_ns < 0:
+                problem = "it has expired"
+            elif left_ns < _WARNING_NS:
+                problem = "it expires within two weeks, and is not renewed automatically"
         return CertificateStatus(
             source=served.source,
             expires=served.expires_ns // NS_PER_S,
@@ -123,43 +131,38 @@ class Status:
         )
 
     def route(self, backend: Backend) -> RouteStatus:
-        claim, route = backend.claim, backend.claim.route
-        nodes = [each for each in self.nodes if each.approved] or self.nodes
-        working = [each for each in nodes if not each.problem]
+        """The status of one route, with all its problems, the worst first."""
+        claim = backend.claim
+        route = claim.route
+        nodes = [node for node in self.nodes if node.approved] or self.nodes
+        working = [node for node in nodes if not node.problem]
         instances = _instances(backend)
-        fatal = [] if nodes else [_NO_NODE]
-        if not instances and not claim.redirect_to:
-            fatal.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
-        fatal += filter(None, [self._routes.problems.get(route.id)])
-        problems = fatal + [f"ingress node {each.name}: {each.problem}" for each in nodes if each.problem]
-        problems += [f"ingress node {name}: {each.warning}" for name, each in self._reports if each.warning]
-        problems += self._unreachable(backend)
-        problems += self._hanging(backend)
-        problems += self._without_effect(backend)
         reports = [report for _, report in self._reports]
+
+        fatal = self._fatal_problems(backend)
+        problems = fatal + self._lesser_problems(backend, nodes)
         failure = self._routes.failure_of(backend, reports) if instances else None
         if failure is not None:
             problems.append(f"{failure.text}; see `encamp job logs -stderr {shlex.quote(claim.job_id)}`")
-        is_pending, certificate = not all(each.current for each in working), None
-        is_down = bool(fatal) or not working or (failure is not None and failure.is_total)
-        if route.tls != NO_TLS:
-            certificate = self._certificate(route.host)
-            problems += [f"certificate: {certificate.problem}"] if certificate.problem else []
-            is_down |= bool(self.certificate_fault(route))
-            is_awaited = (
-                not certificate.problem and certificate.source != self._routes.served[route.host].wanted
-            )
-            is_pending |= is_awaited or not certificate.source
+        certificate = self._certificate(route.host) if route.tls != NO_TLS else None
+        if certificate is not None and certificate.problem:
+            problems.append(f"certificate: {certificate.problem}")
+
+        all_requests_fail = failure is not None and failure.is_total
+        awaits_certificate = certificate is not None and self._is_awaited(route.host, certificate)
+        if fatal or not working or all_requests_fail or self.certificate_fault(route):
+            status = "unavailable"
+        elif awaits_certificate or not all(node.current for node in working):
+            status = "pending"
+        elif problems:
+            status = "degraded"
+        else:
+            status = "ready"
+        rate = sum(report.rates.get(route.id, 0) for report in reports if report.rates)
         return RouteStatus(
             id=route.id,
             url=self._url(route, working or nodes),
-            status="unavailable"
-            if is_down
-            else "pending"
-            if is_pending
-            else "degraded"
-            if problems
-            else "ready",
+            status=status,
             route=route,
             namespace=claim.namespace,
             job_id=claim.job_id,
@@ -167,9 +170,7 @@ class Status:
             redirect_to=claim.redirect_to,
             instances=instances,
             certificate=certificate,
-            requests_per_second=round(
-                sum((each.rates or {}).get(route.id, 0) for _, each in self._reports), 1
-            ),
+            requests_per_second=round(rate, 1),
             error_percent=round(100 * error_share(route.id, reports), 1),
             problems=tuple(problems),
             errors=tuple(
@@ -177,17 +178,48 @@ class Status:
             ),
         )
 
+    def _fatal_problems(self, backend: Backend) -> list[str]:
+        """The problems that each make a route unavailable."""
+        claim = backend.claim
+        problems = []
+        if not self.nodes:
+            problems.append(_NO_NODE)
+        if not _instances(backend) and not claim.redirect_to:
+            problems.append(f"there is no healthy instance; see `encamp job why {shlex.quote(claim.job_id)}`")
+        if problem := self._routes.problems.get(claim.route.id):
+            problems.append(problem)
+        return problems
+
+    def _lesser_problems(self, backend: Backend, nodes: list[IngressNode]) -> list[str]:
+        """The problems of single ingress nodes, instances and settings."""
+        problems = [f"ingress node {node.name}: {node.problem}" for node in nodes if node.problem]
+        problems += [
+            f"ingress node {name}: {report.warning}" for name, report in self._reports if report.warning
+        ]
+        problems += self._unreachable(backend)
+        problems += self._hanging(backend)
+        problems += self._without_effect(backend)
+        return problems
+
+    def _is_awaited(self, host: str, certificate: CertificateStatus) -> bool:
+        """Whether the host name has no certificate yet, or the wanted one is on its way."""
+        if not certificate.source:
+            return True
+        return not certificate.problem and certificate.source != self._routes.served[host].wanted
+
     def _url(self, route: Route, nodes: list[IngressNode]) -> str:
+        """The URL of a route, with the lowest port on which one of these nodes serves it."""
         scheme, usual = ("http", 80) if route.tls == NO_TLS else ("https", 443)
         ports = []
         for node in nodes:
             http_port, https_port = self._public_ports.get(node.id) or (node.http_port, node.https_port)
             ports.append(http_port if route.tls == NO_TLS else https_port)
-        port = min(filter(None, ports), default=usual)
+        port = min((port for port in ports if port), default=usual)
         authority = route.host if port == usual else f"{route.host}:{port}"
         return f"{scheme}://{authority}{route.path}"
 
     def _without_effect(self, backend: Backend) -> Iterator[str]:
+        """Problems about settings of the route that have no effect."""
         route = backend.claim.route
         if route.canary_percent and backend.omits_canaries:
             yield (
@@ -221,9 +253,12 @@ class Status:
                 yield backend.claim.group, self.route(backend)
 
     def _unreachable(self, backend: Backend) -> list[str]:
+        """Why some ingress nodes cannot reach the route's instances; at most one problem."""
         id_ = backend.claim.route.id
-        local = {each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)}
-        if local and any(local != {node.id} for node in self.nodes if not node.problem):
+        loopback_nodes = {
+            each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)
+        }
+        if loopback_nodes and any(loopback_nodes != {node.id} for node in self.nodes if not node.problem):
             return ["an instance has a loopback address, which the other ingress nodes cannot reach"]
         names = [
             name
@@ -234,13 +269,20 @@ class Status:
         return [text] if names and backend.upstreams else []
 
     def alerts(self, healths: Mapping[JobKey, Assessment]) -> Iterator[Alert]:
-        """A lost node has an alert of its own."""
+        """The alerts about ingress nodes, routes and certificates."""
+        yield from self._node_alerts()
+        yield from self._route_alerts(healths)
+        yield from self._certificate_alerts()
+
+    def _node_alerts(self) -> Iterator[Alert]:
+        """The alerts about ingress nodes, except for lost ones, which have an alert of their own."""
         backends = self._routes.backends
         approved = [node for node in self.nodes if node.approved]
         if backends and not self._routes.is_new and not approved:
             yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
         for node in approved:
-            if backends and node.problem and not node.problem.startswith("it is "):
+            is_lost = node.problem.startswith("it is ")
+            if backends and node.problem and not is_lost:
                 yield Alert(
                     id=f"node/{node.name}/ingress",
                     summary=f"ingress node {node.name}: {node.problem}",
@@ -253,7 +295,11 @@ class Status:
             if report.warning and name in working:
                 summary = f"ingress node {name}: {report.warning}"
                 yield Alert(id=f"node/{name}/ingress", summary=summary, node_id=working[name])
-        is_unserved = self.is_broken or not (approved or self._routes.is_new)
+
+    def _route_alerts(self, healths: Mapping[JobKey, Assessment]) -> Iterator[Alert]:
+        backends = self._routes.backends
+        has_approved_node = any(node.approved for node in self.nodes)
+        is_unserved = self.is_broken or (not has_approved_node and not self._routes.is_new)
         for backend in backends.values():
             health = healths.get((backend.claim.namespace, backend.claim.job_id))
             yield from self._alerts_of(backend, health, is_unserved=is_unserved)
@@ -266,7 +312,9 @@ class Status:
             yield _alert(
                 claim, f"{claim.route.id}/hanging", f"route {claim.route.id}: {text}", is_critical=False
             )
-        claims = {each.claim.route.host: each.claim for each in backends.values()}
+
+    def _certificate_alerts(self) -> Iterator[Alert]:
+        claims = {backend.claim.route.host: backend.claim for backend in self._routes.backends.values()}
         for host, served in self._routes.served.items():
             if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
                 expired = " has expired" if 0 < served.expires_ns < self._now_ns else ""
@@ -277,19 +325,21 @@ class Status:
     def _alerts_of(
         self, backend: Backend, health: Assessment | None, *, is_unserved: bool
     ) -> Iterator[Alert]:
-        claim, id_ = backend.claim, backend.claim.route.id
+        claim = backend.claim
+        id_ = backend.claim.route.id
         if problem := self._routes.problems.get(id_):
             yield _alert(claim, f"{id_}/basic-auth", f"route {id_}: {problem}", is_critical=True)
         for text in self._unreachable(backend):
             yield _alert(claim, f"{id_}/unreachable", f"route {id_}: {text}", is_critical=False)
         if problem := self._unavailability(backend, health, is_unserved=is_unserved):
             yield _alert(claim, f"{id_}/unavailable", f"route {id_} {problem}", is_critical=True)
-        if _instances(backend) and (
-            failure := self._routes.failure_of(backend, [report for _, report in self._reports])
-        ):
-            yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
+        if _instances(backend):
+            failure = self._routes.failure_of(backend, [report for _, report in self._reports])
+            if failure is not None:
+                yield _alert(claim, f"{id_}/errors", failure.text, is_critical=failure.is_total)
 
     def _unavailability(self, backend: Backend, health: Assessment | None, *, is_unserved: bool) -> str:
+        """Why a route is unavailable, as the end of a sentence about it, or ""."""
         claim = backend.claim
         if not (_instances(backend) or claim.redirect_to):
             return "has no healthy instance" if health is not None and self._is_wanted(claim, health) else ""
