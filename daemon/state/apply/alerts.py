@@ -35,8 +35,9 @@ from daemon.state.commands.alerts import (
 
 @applies(NotifierPut)
 def apply_put(draft: Draft, command: NotifierPut) -> None:
-    """The queue stays, so that a corrected URL gets the waiting messages."""
-    rows, spec = draft.tables.notifiers, command.spec
+    """Create or update a notifier. Its queue stays, so that a corrected URL gets the waiting messages."""
+    rows = draft.tables.notifiers
+    spec = command.spec
     draft.changes.result = key_fault(draft, command.secret)
     if spec.name not in rows and len(rows) >= NOTIFIERS_MAX:
         draft.changes.result = Conflict(f"there are already {NOTIFIERS_MAX} notifiers; delete one first")
@@ -47,7 +48,7 @@ def apply_put(draft: Draft, command: NotifierPut) -> None:
 
 @applies(NotifierDelete)
 def apply_delete(draft: Draft, command: NotifierDelete) -> None:
-    """Also forget what it has reported."""
+    """Delete a notifier, and the records of what it has reported."""
     reported = draft.tables.reported
     draft.remove(draft.tables.notifiers, command.name)
     if not draft.tables.notifiers:
@@ -58,7 +59,7 @@ def apply_delete(draft: Draft, command: NotifierDelete) -> None:
 
 @applies(AlertsReport)
 def apply_report(draft: Draft, command: AlertsReport) -> None:
-    """A full queue drops its oldest message."""
+    """Update what a notifier has reported, and queue its message. A full queue drops its oldest message."""
     if (row := draft.tables.notifiers.get(command.name)) is None:
         return
     for id_ in command.forgotten:
@@ -67,13 +68,15 @@ def apply_report(draft: Draft, command: AlertsReport) -> None:
         draft.put(draft.tables.reported, each)
     if command.message is not None:
         queue = (*row.queue, command.message)
-        dropped = row.dropped + (len(queue) > QUEUE_MAX)
+        dropped = row.dropped
+        if len(queue) > QUEUE_MAX:
+            dropped += 1
         draft.put(draft.tables.notifiers, replace(row, queue=queue[-QUEUE_MAX:], dropped=dropped))
 
 
 @applies(NotifierAttempt)
 def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
-    """A delivered or rejected message leaves the queue."""
+    """Record the result of a heartbeat or a delivery. A delivered or rejected message leaves the queue."""
     if (row := draft.tables.notifiers.get(command.name)) is None:
         return
     queue = tuple(each for each in row.queue if each.id != command.message_id)
@@ -90,24 +93,27 @@ def apply_attempt(draft: Draft, command: NotifierAttempt) -> None:
 
 
 def _mark_rejected(draft: Draft, notifier: StoredNotifier, message_id: str) -> None:
-    """The conditions of a rejected message are sent again if they last."""
+    """Mark the conditions of a rejected message, so that they are sent again if they last."""
     if draft.tables.feature_level < OUTAGES_SINCE:
         return
-    for alert in (
-        alert for message in notifier.queue if message.id == message_id for alert in message.alerts
-    ):
-        said = draft.tables.reported.get((notifier.name, alert.id))
-        if said is not None and said.alert.status == alert.status == "firing":
-            draft.put(draft.tables.reported, replace(said, is_rejected=True))
+    for message in notifier.queue:
+        if message.id != message_id:
+            continue
+        for alert in message.alerts:
+            record = draft.tables.reported.get((notifier.name, alert.id))
+            if record is not None and record.alert.status == alert.status == "firing":
+                draft.put(draft.tables.reported, replace(record, is_rejected=True))
 
 
 @applies(SilencePut)
 def apply_silence(draft: Draft, command: SilencePut) -> None:
-    """Also remove the silences that can mute nothing any more and, to make room, others that have ended."""
+    """Store a silence, and remove those that have ended."""
     rows = draft.tables.silences
-    for each in sorted(rows.values(), key=lambda each: (each.until_ns, each.key)):
-        if each.until_ns < draft.day_ns - (EVENT_NS if len(rows) < SILENCES_MAX else 0):
-            draft.remove(rows, each.key)
+    for silence in sorted(rows.values(), key=lambda silence: (silence.until_ns, silence.key)):
+        # after its end it still mutes the events of its time, unless its room is needed
+        kept_ns = EVENT_NS if len(rows) < SILENCES_MAX else 0
+        if silence.until_ns + kept_ns < draft.day_ns:
+            draft.remove(rows, silence.key)
     if command.silence.key not in rows and len(rows) >= SILENCES_MAX:
         draft.changes.result = Conflict(f"there are already {SILENCES_MAX} silences; end one first")
     else:
@@ -124,7 +130,7 @@ def end_silences(draft: Draft, namespace: str) -> None:
 
 @applies(LeaderAlive)
 def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
-    """Note a long gap since the last such entry."""
+    """Record that the leader can write. A long gap since the last such entry is recorded as an outage."""
     if not draft.tables.notifiers:
         return
     row = draft.tables.uptime.get("") or Uptime(alive_ns=draft.time_ns, alive_day_ns=command.day_ns)
@@ -141,7 +147,7 @@ def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
 
 @applies(FailingRoutesPut)
 def apply_failing_routes(draft: Draft, command: FailingRoutesPut) -> None:
-    """A row without routes is removed."""
+    """Store the failing routes of jobs. A row without routes is removed."""
     for row in command.rows:
         if row.routes:
             draft.put(draft.tables.failing_routes, row)
@@ -151,7 +157,7 @@ def apply_failing_routes(draft: Draft, command: FailingRoutesPut) -> None:
 
 @applies(LostNodesDismiss)
 def apply_dismiss(draft: Draft, command: LostNodesDismiss) -> None:
-    """A node that returns loses its mark, so that its next loss is reported."""
+    """Dismiss the alerts of lost nodes. A node that returns loses its mark, so that its next loss is reported."""
     for node_id in command.node_ids:
         node = draft.tables.nodes.get(node_id)
         if node is None:
@@ -167,7 +173,8 @@ def remember_lost(draft: Draft, node: Node) -> None:
     if was_dismissed or node.is_retired or draft.tables.feature_level < OUTAGES_SINCE:
         return
     if len(rows) >= LOST_NODES_MAX:
-        draft.remove(rows, min(rows.values(), key=lambda row: (row.since_ns, row.id)).id)
+        oldest = min(rows.values(), key=lambda row: (row.since_ns, row.id))
+        draft.remove(rows, oldest.id)
     draft.put(rows, _as_lost(draft, node))
 
 

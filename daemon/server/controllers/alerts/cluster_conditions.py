@@ -33,7 +33,7 @@ _DRAIN_NS, _VOLUME_STEP_NS = _HOUR_NS, 6 * _HOUR_NS
 
 
 def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
-    """Also of the lost nodes whose records were garbage-collected."""
+    """The alerts about nodes, including lost ones whose records were garbage-collected."""
     for row in lost_nodes(state, now_ns):
         node = state.node(row.id)
         yield Alert(
@@ -52,7 +52,7 @@ def of_nodes(state: State, now_ns: int) -> Iterator[Alert]:
 
 
 def _flapping(state: State, node: Node, now_ns: int) -> Iterator[Alert]:
-    """An event, because each of the losses may be too short to be reported."""
+    """An event for a node that was lost repeatedly, because each loss may be too short to be reported."""
     missed = (event.timestamp_ns for event in node.events if event.message == HEARTBEAT_MISSED)
     times = [time_ns for time_ns in missed if now_ns < time_ns + _FLAPPING_NS]
     if len(times) >= FAILURES and not node.is_drained:
@@ -67,13 +67,14 @@ def _flapping(state: State, node: Node, now_ns: int) -> Iterator[Alert]:
 
 
 def lost_nodes(state: State, now_ns: int) -> Iterator[LostNode]:
-    """Those that were neither retired nor dismissed."""
+    """The lost nodes that were neither retired nor dismissed."""
     remembered = state.table("lost_nodes")
     yield from (row for row in remembered.values() if not row.is_dismissed)
     for node in state.nodes():
         if not node.lost or node.is_retired or node.id in remembered:
             continue
-        if not (node.is_drained and now_ns < node.status_updated_at_ns + _REBOOT_NS):
+        may_be_rebooting = node.is_drained and now_ns < node.status_updated_at_ns + _REBOOT_NS
+        if not may_be_rebooting:
             yield LostNode(
                 id=node.id, name=node.name, since_ns=state.calendar.day_ns(node.status_updated_at_ns)
             )
@@ -88,7 +89,7 @@ def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
     if any(driver.detected and not driver.healthy for driver in node.drivers.values()):
         checks["driver"] = "Drivers"
     for name, check in checks.items():
-        yield from _found(
+        yield from _from_check(
             f"node/{node.name}/{name}", check, Facts(0, nodes=[node_stub(node)]), node_id=node.id
         )
     drain = node.drain_strategy
@@ -103,7 +104,7 @@ def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
 
 def of_notifiers(state: State) -> Iterator[Alert]:
     for row in state.table("notifiers").values():
-        yield from _found(
+        yield from _from_check(
             f"cluster/notifier/{row.name}", "Notifiers", Facts(0, notifiers={row.name: row.problem})
         )
 
@@ -111,18 +112,22 @@ def of_notifiers(state: State) -> Iterator[Alert]:
 def of_servers(
     members: Collection[ServerHealth], alive: Collection[str], dead: Collection[str]
 ) -> Iterator[Alert]:
-    """`alive` and `dead`: names, according to the gossip, which also knows those that the autopilot has removed."""
-    names = {each.name for each in members}
+    """The alerts about servers that are down, slow or unreachable.
+
+    `alive` and `dead`: names, according to the gossip, which also knows those that the autopilot has removed.
+    """
+    names = {member.name for member in members}
+    # server -> (its problem, whether that is critical)
     troubled = {name: ("is down", True) for name in sorted(dead) if name not in names}
-    for each in members:
-        if each.status == "failed" and each.name in alive:
-            troubled[each.name] = "is running, but the leader cannot reach it; check the network", True
-        elif each.status == "failed":
-            troubled[each.name or each.id] = "is down", True
-        elif not each.healthy:
-            troubled[each.name or each.id] = "responds slowly, or lags behind the leader", False
-        elif each.name in dead:
-            troubled[each.name] = "is not reached by gossip; open its gossip port for UDP and TCP", False
+    for member in members:
+        if member.status == "failed" and member.name in alive:
+            troubled[member.name] = "is running, but the leader cannot reach it; check the network", True
+        elif member.status == "failed":
+            troubled[member.name or member.id] = "is down", True
+        elif not member.healthy:
+            troubled[member.name or member.id] = "responds slowly, or lags behind the leader", False
+        elif member.name in dead:
+            troubled[member.name] = "is not reached by gossip; open its gossip port for UDP and TCP", False
     for name, (problem, is_critical) in troubled.items():
         yield Alert(
             id=f"cluster/server/{name}",
@@ -172,26 +177,26 @@ def ids_of_agent(name: str) -> dict[str, str]:
 
 
 def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
-    """`agent.ahead_s` is relative to the leader's clock."""
+    """The alerts that follow from an agent's diagnosis. `agent.ahead_s` is relative to the leader's clock."""
     # without a leader, the rules do not judge the backups of the whole cluster
     facts = Facts(agent.said.wall_ns, has_leader=False, agents=[agent], reference_clock="the leader")
     for id_, check in ids_of_agent(agent.name).items():
-        yield from _found(id_, check, facts, node_id=node_id)
+        yield from _from_check(id_, check, facts, node_id=node_id)
 
 
 def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
     """An agent that sends heartbeats, but does not say how it is."""
-    return _found(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
+    return _from_check(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
 
 
 def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
-    """Those that their nodes cannot provide, and operations that do not end. A lost node has an alert of its own."""
+    """The alerts about unusable volumes, and operations that do not end. A lost node has an alert of its own."""
     for volume in state.table("volumes").values():
         if volume.copy_of and not volume.is_found:
             continue
         id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
         if volume.state == UNAVAILABLE:
-            yield from _found(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
+            yield from _from_check(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
             continue
         node = state.node(volume.node_id)
         operation = volume.operation
@@ -212,16 +217,20 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
 
 
 def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator[Alert]:
-    """Those that are in use and expire soon. `used_ns`: when each was last presented, by accessor."""
+    """The alerts about tokens that are in use and expire soon. `used_ns`: the last use of each, by accessor."""
     methods = list(state.table(AUTH_METHODS.table).values())
-    for token in filter(None, map(state.acl.tokens.get, sorted(used_ns))):
+    for accessor in sorted(used_ns):
+        token = state.acl.tokens.get(accessor)
+        if token is None:
+            continue
         life_ns = token.expiration_time_ns - token.create_time_ns
         warning_ns = min(life_ns // 4, _TOKEN_WARNING_NS)
         soon_ns = token.expiration_time_ns - warning_ns
         is_in_use = used_ns[token.accessor_id] > soon_ns - 3 * warning_ns
-        # whoever has logged in simply does so again
-        if day_ns < soon_ns or not is_in_use or any(may_have_issued(each, token) for each in methods):
+        if day_ns < soon_ns or not is_in_use:
             continue
+        if any(may_have_issued(method, token) for method in methods):
+            continue  # whoever has logged in simply does so again
         verb = "has expired" if token.is_expired(day_ns) else "expires"
         yield Alert(
             id=f"cluster/token/{token.accessor_id[:8]}",
@@ -235,26 +244,26 @@ def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:
     """Backups that have failed or are overdue, and the expiry of the CA."""
     if (authority := state.table("authorities").get(HTTPS)) is not None:
         facts = Facts(day_ns, ca_expires_ns=authority.signing_root.expires_ns)
-        yield from _found("cluster/ca", "Certificates", facts)
+        yield from _from_check("cluster/ca", "Certificates", facts)
     rows: dict[tuple[str, str], list[BackupRepository]] = {}
     for row in state.volumes.repositories.values():
         rows.setdefault((row.namespace, row.volume_name), []).append(row)
+    of_state = rows.get(("", ""), ())
     for target in state.table("backup_targets").values():
-        facts = Facts(day_ns, targets=[target], repositories=rows.get(("", ""), ()))
-        yield from _found(f"cluster/state-backup/{target.name}", "Backups", facts)
-    for each in state.table("volumes").values():
-        if own := rows.get((each.namespace, each.name)):
-            id_ = f"cluster/backup/{each.namespace}/{each.name}"
-            yield from _found(
-                id_, "Backups", Facts(day_ns, volumes=[each], repositories=own), namespace=each.namespace
-            )
+        facts = Facts(day_ns, targets=[target], repositories=of_state)
+        yield from _from_check(f"cluster/state-backup/{target.name}", "Backups", facts)
+    for volume in state.table("volumes").values():
+        if repositories := rows.get((volume.namespace, volume.name)):
+            id_ = f"cluster/backup/{volume.namespace}/{volume.name}"
+            facts = Facts(day_ns, volumes=[volume], repositories=repositories)
+            yield from _from_check(id_, "Backups", facts, namespace=volume.namespace)
 
 
-def _found(id_: str, check: str, facts: Facts, **fields: Any) -> Iterator[Alert]:
+def _from_check(id_: str, check: str, facts: Facts, **fields: Any) -> Iterator[Alert]:
     """The worst problem that one check finds, with the others as details."""
-    found = sorted(problems(facts, check), key=lambda each: -LEVELS.index(each.level))
-    if found:
-        worst, *others = found[:5]
+    findings = sorted(problems(facts, check), key=lambda each: -LEVELS.index(each.level))
+    if findings:
+        worst, *others = findings[:5]
         details = (*(each.text[:500] for each in others), worst.advice)
         yield Alert(
             id=id_, summary=worst.text[:500], critical=worst.level == "critical", details=details, **fields

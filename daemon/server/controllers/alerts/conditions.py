@@ -27,22 +27,25 @@ Healths = Mapping[tuple[str, str], Assessment]
 
 
 def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
-    """Their conditions and latest events."""
-    for key, found in healths.items():
-        if found.severity.is_problem or found.phase is JobPhase.REVERTED:
+    """The alerts about all jobs: their lasting conditions, and their latest events."""
+    for key, assessment in healths.items():
+        if assessment.severity.is_problem or assessment.phase is JobPhase.REVERTED:
             job = state.job(*key)
             if job is not None and not is_parent(job):
-                yield from _of_job(state, job, found)
-        elif found.phase is JobPhase.DEPLOYING and _has_waited_long(state.latest_deployment(*key), now_ns):
+                yield from _of_job(state, job, assessment)
+        elif assessment.phase is JobPhase.DEPLOYING and _has_waited_long(
+            state.latest_deployment(*key), now_ns
+        ):
             yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
     for row in state.table("launches").values():
-        if (job := state.job(row.namespace, row.job_id)) is not None and is_parent(job) and not job.stop:
+        job = state.job(row.namespace, row.job_id)
+        if job is not None and is_parent(job) and not job.stop:
             yield from _of_launches(state, job, row, now_ns)
     yield from _oom_kills(state)
 
 
 def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
-    """`path` and `text` have `{}` for the job."""
+    """An alert about a job. `path` and `text` are templates of its id and summary, with `{}` for the job."""
     namespace, id_ = key
     name = f"job {id_}" if namespace == "default" else f"job {namespace}/{id_}"
     return Alert(
@@ -55,7 +58,7 @@ def _about(key: tuple[str, str], path: str, text: str, **fields: Any) -> Alert:
 
 
 def _has_waited_long(deployment: Deployment | None, now_ns: int) -> bool:
-    """A group that waits for `depends_on` has no deadline that would fail its deployment."""
+    """Whether a group has waited too long for its `depends_on`. No deadline would fail such a deployment."""
     if deployment is None or deployment.status is not DeploymentStatus.RUNNING or deployment.is_promotable:
         return False
     waiting = (group for group in deployment.task_groups.values() if group.waiting)
@@ -64,19 +67,21 @@ def _has_waited_long(deployment: Deployment | None, now_ns: int) -> bool:
     )
 
 
-def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
-    if found.severity.is_problem and not _is_only_about_deployment(state, job, found):
-        text = "{} has failed" if found.health is JobHealth.FAILED else f"{{}} is {found.health}"
-        if found.problem:
-            text += f": {found.problem}"
-        yield _about(job.key, "job/{}", text, critical=found.severity is Severity.CRITICAL)
-    if (failed := current_deployment(state, job)) is not None and not failed.active:
+def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
+    """The alerts about a job's health, and about its failed or reverted deployment."""
+    if assessment.severity.is_problem and not _is_only_about_deployment(state, job, assessment):
+        text = "{} has failed" if assessment.health is JobHealth.FAILED else f"{{}} is {assessment.health}"
+        if assessment.problem:
+            text += f": {assessment.problem}"
+        yield _about(job.key, "job/{}", text, critical=assessment.severity is Severity.CRITICAL)
+    deployment = current_deployment(state, job)
+    if deployment is not None and not deployment.active:
         text = f"the deployment of version {job.version} of {{}} has failed"
         # its receivers know this id from the revert, and would go on believing that the job has been repaired
         is_revert = job.reverts_to >= 0 and reverted_deployment(state, job) is not None
         if is_revert:
             text += f", which was the revert to version {job.reverts_to}"
-        since_ns = state.calendar.day_ns(failed.modify_time_ns)
+        since_ns = state.calendar.day_ns(deployment.modify_time_ns)
         yield _about(job.key, "deployment/{}", text, since_ns=since_ns, critical=is_revert)
     elif job.reverts_to >= 0 and (failed := reverted_deployment(state, job)) is not None:
         text = f"{{}} was reverted to version {job.reverts_to}, because version {failed.job_version} failed"
@@ -84,11 +89,11 @@ def _of_job(state: State, job: Job, found: Assessment) -> Iterator[Alert]:
         yield _about(job.key, "deployment/{}", text, since_ns=at_ns, event_ns=at_ns)
 
 
-def _is_only_about_deployment(state: State, job: Job, found: Assessment) -> bool:
+def _is_only_about_deployment(state: State, job: Job, assessment: Assessment) -> bool:
     """The job was reverted, or all its instances have come up just too late. The deployment's alert says so."""
-    if found.problem == failed_deployment_problem(job) and found.available == found.wanted > 0:
+    if assessment.problem == failed_deployment_problem(job) and assessment.available == assessment.wanted > 0:
         return not is_behind(job, state.alloc_outlines(*job.key))
-    return found.health is JobHealth.REVERTED
+    return assessment.health is JobHealth.REVERTED
 
 
 def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
@@ -105,12 +110,15 @@ def of_waits(state: State, waits: Waits, now_ns: int) -> Iterator[Alert]:
 
 
 def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator[Alert]:
-    if failed := [each for each in row.runs if each.outcome == "failed"]:
+    """The alerts about launches that have failed, have not started, or run too long."""
+    if failed := [run for run in row.runs if run.outcome == "failed"]:
         last = max(failed, key=lambda each: each.ended_ns)
         # dispatches are independent of each other: a later one does not repair an earlier one
         lasts = job.parameterized_job is None and row.last_failed is not None
         yield _about(
-            *(job.key, "launch/{}/failed", "a launch of {} has failed"),
+            job.key,
+            "launch/{}/failed",
+            "a launch of {} has failed",
             status="firing" if lasts else "event",
             critical=True,
             launch_id=last.job_id,
@@ -121,7 +129,8 @@ def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator
         text = "a launch of {} is not running"
         since_ns = state.calendar.day_ns(launch.submit_time_ns)
         yield _about(job.key, "launch/{}/not-started", text, launch_id=launch.id, since_ns=since_ns)
-    elif row.runs and (run := row.runs[0]).outcome == "skipped":
+    elif row.runs and row.runs[0].outcome == "skipped":
+        run = row.runs[0]
         text = f"a launch of {{}} was skipped: {run.reason}"
         yield _about(job.key, "launch/{}/not-started", text, launch_id=run.job_id, since_ns=run.launch_ns)
     if overdue_launch(state, job, Deadlines(now_ns)) is not None:
@@ -136,7 +145,9 @@ def _oom_kills(state: State) -> Iterator[Alert]:
             limit = f", with a limit of {size(last.memory_limit_bytes)}" if last.memory_limit_bytes else ""
             times = f" ({last.count} times so far)" if last.count > 1 else ""
             yield _about(
-                *((row.namespace, row.job_id), "job/{}/oom", "a task of {} was OOM-killed"),
+                (row.namespace, row.job_id),
+                "job/{}/oom",
+                "a task of {} was OOM-killed",
                 status="event",
                 event_ns=last.last_ns,
                 details=(f"task {last.task} on {last.node_name}{limit}{times}",),
@@ -144,7 +155,11 @@ def _oom_kills(state: State) -> Iterator[Alert]:
 
 
 def of_apply_set(namespace: str, path: str, error: str) -> Alert:
-    """`path`: that of the set's record. The details quote it, so they are only for those who may read it."""
+    """The alert about a set that `apply -watch` cannot apply.
+
+    `path`: that of the set's record. The details quote it, so they are only for those who may read it.
+    """
+    # a URL in the error may contain credentials
     first, *rest = re.sub(r"://[^/\s]*@", "://", error).splitlines()
     # the lines after the first mistake quote the files
     cause = f"{first} {rest[0].strip()}" if first.endswith(":") and rest else first

@@ -70,7 +70,8 @@ class AlertController(Controller):
         self._is_incomplete = False
         self._survey = Survey(self._context, self._members, self._examine)
         #: the alerts about the sets of `apply`, and the index of the variables that they come from.
-        self._of_sets: tuple[int, list[Alert]] = 0, []
+        self._set_alerts: list[Alert] = []
+        self._set_alerts_index = 0
 
     def subscriptions(self) -> list[Subscription]:
         return [on_keys(self._context.state.table("notifiers"), self._observe_notifiers)]
@@ -81,27 +82,24 @@ class AlertController(Controller):
             self.wake()
 
     async def run(self) -> None:
-        """A fault in a rule must not end the server."""
+        """Reconcile, and restart after a fault, which must not end the server."""
         await keep_running("alerts", super().run)
 
     async def current(self) -> list[Alert]:
         """The conditions that hold now."""
         await self._survey.refresh()
-        found = {
-            each.id: each
-            for each in self._derive(await self._context.health_of_jobs())
-            if each.status == "firing"
-        }
+        healths = await self._context.health_of_jobs()
+        firing = {alert.id: alert for alert in self._derive(healths) if alert.status == "firing"}
         spans = self._tracker.spans
         day_ns = self._context.clock.wall_ns()
         silences = [each for each in self._context.state.table("silences").values() if each.until_ns > day_ns]
         return [
             replace(
-                each,
-                since_ns=spans[id_].alert.since_ns if id_ in spans else each.since_ns,
-                silenced_until_ns=silenced_until(silences, each),
+                alert,
+                since_ns=spans[id_].alert.since_ns if id_ in spans else alert.since_ns,
+                silenced_until_ns=silenced_until(silences, alert),
             )
-            for id_, each in found.items()
+            for id_, alert in firing.items()
         ]
 
     async def reconcile(self) -> float | None:
@@ -116,35 +114,23 @@ class AlertController(Controller):
         await self._survey.refresh()
         began_s = clock.mono_s()
         healths = await self._context.health_of_jobs()
-
-        def is_undecided(alert: Alert) -> bool:
-            if self._is_incomplete:
-                return True
-            # requests cannot fail where none gets through
-            if alert.kind == "route" and f"{alert.id.rpartition('/')[0]}/unavailable" in self._tracker.alerts:
-                return True
-            # the error that shows the cause is forgotten sooner than the failure itself
-            if (
-                alert.id.endswith("/unreachable")
-                and f"{alert.id.rpartition('/')[0]}/errors" in self._tracker.alerts
-            ):
-                return True
-            if not alert.job_id:
-                return self._survey.is_undecided(alert)
-            found = healths.get((alert.namespace, alert.job_id))
-            return found is not None and found.is_undecided
-
         reported = list(state.table("reported").values())
-        self._tracker.update(self._derive(healths), reported, is_undecided, clock.now_ns(), clock.wall_ns())
+        self._tracker.update(
+            self._derive(healths),
+            reported,
+            lambda alert: self._is_undecided(alert, healths),
+            clock.now_ns(),
+            clock.wall_ns(),
+        )
         for (namespace, job_id), health in healths.items():
             if health.down_groups:
                 self._tracker.note_down_groups(f"job/{namespace}/{job_id}", health.down_groups)
         notifiers = list(state.table("notifiers").values())
         self._groupings = {each.name: self._groupings.get(each.name, Grouping()) for each in notifiers}
-        said: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}
+        last_reports: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}
         for row in reported:
-            said[row.notifier][row.alert.id] = row
-        commands = [self._report(each, said[each.name]) for each in notifiers]
+            last_reports[row.notifier][row.alert.id] = row
+        commands = [self._report(each, last_reports[each.name]) for each in notifiers]
         # in a large cluster, it takes about 2% of the time
         wait_s = min(_INTERVAL_MAX_S, max(INTERVAL_S, 50 * (clock.mono_s() - began_s)))
         for command in commands:
@@ -154,14 +140,31 @@ class AlertController(Controller):
                 self._groupings[command.name] = Grouping(sent_ns=command.time_ns)
         return wait_s
 
-    def _report(self, notifier: StoredNotifier, said: dict[str, Reported]) -> AlertsReport:
+    def _is_undecided(self, alert: Alert, healths: conditions.Healths) -> bool:
+        """Whether the absence of this alert would not prove that its condition has ended."""
+        if self._is_incomplete:
+            return True
+        subject, _, _ = alert.id.rpartition("/")
+        # requests cannot fail where none gets through
+        if alert.kind == "route" and f"{subject}/unavailable" in self._tracker.alerts:
+            return True
+        # the error that shows the cause is forgotten sooner than the failure itself
+        if alert.id.endswith("/unreachable") and f"{subject}/errors" in self._tracker.alerts:
+            return True
+        if not alert.job_id:
+            return self._survey.is_undecided(alert)
+        health = healths.get((alert.namespace, alert.job_id))
+        return health is not None and health.is_undecided
+
+    def _report(self, notifier: StoredNotifier, last_reports: dict[str, Reported]) -> AlertsReport:
+        """The command that forgets a notifier's obsolete records and, if its news is complete, queues a message."""
         state = self._context.state
         tracker = self._tracker
         now_ns = self._tracker.now_ns
         command = AlertsReport(
-            time_ns=now_ns, name=notifier.name, forgotten=tuple(tracker.obsolete(notifier, said))
+            time_ns=now_ns, name=notifier.name, forgotten=tuple(tracker.obsolete(notifier, last_reports))
         )
-        news, is_more_coming = tracker.news(notifier, said, list(state.table("silences").values()))
+        news, is_more_coming = tracker.news(notifier, last_reports, list(state.table("silences").values()))
         ids = {each.alert.id for each in news}
         firing = (each.alert for each in news if each.alert.status == "firing")
         is_urgent = any(alert.critical and alert.kind == "job" for alert in firing)
@@ -174,7 +177,7 @@ class AlertController(Controller):
         return replace(command, message=message, reported=brief)
 
     def _derive(self, healths: conditions.Healths) -> Iterator[Alert]:
-        """Of two alerts with the same id, the later one counts."""
+        """The alerts of all rules. Of two with the same id, the later one counts."""
         state = self._context.state
         clock = self._context.clock
         now_ns = clock.now_ns()
@@ -199,7 +202,8 @@ class AlertController(Controller):
             lambda: conditions.of_jobs(state, healths, now_ns),
             self._failing_sets,
         )
-        was_incomplete, self._is_incomplete = self._is_incomplete, False
+        was_incomplete = self._is_incomplete
+        self._is_incomplete = False
         for source in sources:
             try:
                 yield from source()
@@ -210,6 +214,7 @@ class AlertController(Controller):
                 yield cluster_conditions.of_broken_rule(error)
 
     async def _show_alive(self) -> None:
+        """Record at intervals that the leader can write, so that a gap reveals an outage."""
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         row = state.table("uptime").get("")
@@ -224,13 +229,16 @@ class AlertController(Controller):
             self._is_new = False
 
     def _failing_sets(self) -> list[Alert]:
+        """The alerts about the sets of `apply`, cached until a variable changes."""
         state = self._context.state
-        if (index := state.table_index("variables")) != self._of_sets[0]:
-            found = []
+        index = state.table_index("variables")
+        if index != self._set_alerts_index:
+            alerts = []
             for sealed in state.variables.below(APPLY_RECORDS):
                 # a record that cannot be decrypted must not keep the other alerts back
                 with suppress(EncampError):
                     if error := self._encrypter.open(sealed).items.get("error", "").strip():
-                        found.append(conditions.of_apply_set(sealed.namespace, sealed.path, error))
-            self._of_sets = index, found
-        return self._of_sets[1]
+                        alerts.append(conditions.of_apply_set(sealed.namespace, sealed.path, error))
+            self._set_alerts = alerts
+            self._set_alerts_index = index
+        return self._set_alerts

@@ -43,7 +43,7 @@ _STUCK_NS = 600 * NS_PER_S
 
 
 def _differ(problem: str, recorded: str) -> bool:
-    """Ignores the receiver's own words, which may have a new request id each time."""
+    """Whether two errors differ, apart from the receiver's own words, which may have a new request id each time."""
     return problem.partition(QUOTE)[0] != recorded.partition(QUOTE)[0]
 
 
@@ -51,14 +51,16 @@ def _is_due(record: Reported, row: StoredNotifier, message: Message) -> bool:
     """Whether the record is from this message, or may be from a lost one."""
     if record.time_ns == message.reported_ns:
         return True
-    if message.reported_ns and (record.time_ns > message.reported_ns or not row.dropped):
+    may_be_lost = row.dropped > 0 and record.time_ns < message.reported_ns
+    # the message of an older server has no such time
+    if message.reported_ns and not may_be_lost:
         return False
     # repeating a condition is harmless, but an old event would reopen an incident that somebody has closed
     return record.alert.status != "event" or record.alert.event_ns > row.delivered_ns
 
 
 class Deliveries(Controller):
-    """Idle without notifiers."""
+    """Runs the tasks of each notifier: one for its queue, and one for its heartbeats."""
 
     def __init__(
         self, context: ServerContext, encrypter: Encrypter, send: Send, ui_url: Callable[[], str]
@@ -81,7 +83,7 @@ class Deliveries(Controller):
             self.wake()
 
     async def run(self) -> None:
-        """Also end the tasks of the notifiers."""
+        """Reconcile until cancelled, and then end the tasks of the notifiers."""
         try:
             await super().run()
         finally:
@@ -109,11 +111,14 @@ class Deliveries(Controller):
                 await self._changed.wait_past(self._changed.value)
 
     async def _work_off(self, name: str, message: Message) -> None:
-        """Try until the message has left the queue."""
+        """Try to deliver a message, with exponential backoff, until it has left the queue."""
         retry_s = RETRY_S
         # only in memory: a paging service ignores what a new leader repeats
         paged: dict[str, str] = {}
-        while (row := self._context.state.table("notifiers").get(name)) and message in row.queue[:1]:
+        while True:
+            row = self._context.state.table("notifiers").get(name)
+            if row is None or not row.queue or row.queue[0] != message:
+                return
             outcome = await self._attempt(row, message, unlisted=self._unlisted(row, message), paged=paged)
             if outcome.problem.startswith(PARTIAL):
                 # a delivery and then a failure: servers of every version understand that
@@ -121,7 +126,8 @@ class Deliveries(Controller):
             if is_final(outcome.problem):
                 await self._record(name, message.id, outcome.problem)
                 return
-            if len(outcome.paged) > len(paged):
+            has_progressed = len(outcome.paged) > len(paged)
+            if has_progressed:
                 paged = outcome.paged
                 retry_s = RETRY_S
                 if outcome.is_out_of_time and not outcome.retry_after_s:
@@ -144,7 +150,7 @@ class Deliveries(Controller):
         return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
 
     async def _keep_beating(self, name: str) -> None:
-        """A heartbeat says that alerts can arrive, so it is left out while they cannot."""
+        """Call a notifier's heartbeat URL at intervals, but only while alerts can arrive."""
         clock = self._context.clock
         began_ns = clock.now_ns()
         has_warned = False
@@ -153,13 +159,20 @@ class Deliveries(Controller):
             if self._obstacle(began_ns):
                 await asyncio.sleep(_CONFIRM_S)
             if obstacle := self._obstacle(began_ns):
-                has_warned = has_warned or await self._warn_past_queue(row, obstacle)
-            elif not (row.error and row.queue and clock.wall_ns() > row.queue[0].time_ns + _STUCK_NS):
+                if not has_warned:
+                    has_warned = await self._warn_past_queue(row, obstacle)
+            elif not self._is_stuck(row):
                 has_warned = False
                 error = await self.beat(row)
                 if _differ(error, row.heartbeat_error):
                     await self._record(name, "", error)
             await asyncio.sleep(next_s - clock.mono_s())
+
+    def _is_stuck(self, row: StoredNotifier) -> bool:
+        """Whether the oldest message of a notifier has been failing for too long."""
+        if not row.error or not row.queue:
+            return False
+        return self._context.clock.wall_ns() > row.queue[0].time_ns + _STUCK_NS
 
     def _obstacle(self, began_ns: int) -> str:
         """Why no message gets into the queues, or ""."""
@@ -174,7 +187,7 @@ class Deliveries(Controller):
         return ""
 
     async def _warn_past_queue(self, row: StoredNotifier, obstacle: str) -> bool:
-        """Returns whether that is done."""
+        """Tell the receiver directly that no alerts can be queued. Returns False if that must be tried again."""
         day_ns = self._context.clock.wall_ns()
         alert = Alert(
             id="cluster/alerts",
@@ -188,7 +201,10 @@ class Deliveries(Controller):
         return not row.spec.wants(alert) or is_final(await self.deliver(row, message))
 
     async def _record(self, name: str, message_id: str, error: str) -> None:
-        """Retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever."""
+        """Store the result of a delivery or, without `message_id`, of a heartbeat.
+
+        It retries until the leadership ends: otherwise, a log that refuses writes would repeat a message for ever.
+        """
         row = self._context.state.table("notifiers").get(name)
         if row is None or row.spec.url_from:
             # whoever may write that variable must not read the responses of any URL that the server can reach
@@ -229,7 +245,10 @@ class Deliveries(Controller):
             url = self.secrets(row).get("heartbeat_url")
         except EncampError as error:
             return error.message
-        return f"heartbeat_url: {problem}" if url and (problem := await self.send(url=url)) else ""
+        if not url:
+            return ""
+        problem = await self.send(url=url)
+        return f"heartbeat_url: {problem}" if problem else ""
 
     async def send(self, **order: object) -> str:
         """Run a helper process. Returns why it has failed, or ""."""
@@ -240,7 +259,7 @@ class Deliveries(Controller):
             return await self._send(order)
 
     def secrets(self, row: StoredNotifier) -> dict[str, str]:
-        """Raises: InvalidInput, Unavailable."""
+        """The notifier's URLs and signing secret, decrypted. Raises: InvalidInput, Unavailable."""
         if row.secret is None:
             return self.variable(row.spec.url_from)
         return dict(json.loads(self._encrypter.open_secret("notifiers", row.name, row.secret)))

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.model.addresses import host_port
 from daemon.model.alert import PAGING_SINCE, Alert, Message, StoredNotifier
+from daemon.model.job import Job
 from daemon.model.wording import iso, many
 from daemon.state.state import State
 
@@ -23,12 +24,11 @@ _LINES, _FEW_LINES, _LINE_LENGTH = 10, 2, 400
 
 def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns: int) -> Message:
     """One message of bounded size, however many alerts there are."""
-    from daemon.server.why.job import why
-
     listed = []
     explained: set[tuple[str, str]] = set()
     seen: Counter[tuple[str, str]] = Counter()
-    for alert in sorted(alerts, key=lambda each: (each.status == "resolved", not each.critical)):
+    urgent_first = sorted(alerts, key=lambda alert: (alert.status == "resolved", not alert.critical))
+    for alert in urgent_first:
         seen[alert.kind, alert.status] += 1
         if seen[alert.kind, alert.status] > _LISTED:
             continue
@@ -38,19 +38,7 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
             lines = _unrepaired(state, alert)
         elif job is not None and not lines and job.key not in explained and len(explained) < _LISTED:
             explained.add(job.key)
-            answer = why(state, job, now_ns, quotes=False)
-            lines = (answer.headline, *(line for group in answer.groups for line in group.lines))
-            if answer.headline.removesuffix(".") in alert.summary:
-                lines = lines[1:]
-            if len(explained) > _EXPLAINED:
-                lines = lines[:_FEW_LINES]
-            if alert.kind == "job" and answer.failures:
-                # two, because the latest may only follow from the other, as a failed check does from a crash
-                failures = [
-                    f"{label} failure: {failure.subject}: {failure.message}"
-                    for label, failure in zip(("Latest", "Earlier"), answer.failures, strict=False)
-                ]
-                lines = (*lines[: _LINES - len(failures)], *failures)
+            lines = _explanation(state, job, alert, now_ns, is_brief=len(explained) > _EXPLAINED)
         lines = lines[:_LINES]
         if alert.job_id and alert.status != "resolved":
             lines = (
@@ -69,24 +57,42 @@ def compose(state: State, alerts: Sequence[Alert], id_: str, now_ns: int, day_ns
     )
 
 
+def _explanation(state: State, job: Job, alert: Alert, now_ns: int, *, is_brief: bool) -> tuple[str, ...]:
+    """What `job why` says, as the details of an alert."""
+    from daemon.server.why.job import why
+
+    answer = why(state, job, now_ns, quotes=False)
+    lines = tuple(line for group in answer.groups for line in group.lines)
+    if answer.headline.removesuffix(".") not in alert.summary:
+        lines = (answer.headline, *lines)
+    if is_brief:
+        lines = lines[:_FEW_LINES]
+    if alert.kind == "job" and answer.failures:
+        # two, because the latest may only follow from the other, as a failed check does from a crash
+        failures = [
+            f"{label} failure: {failure.subject}: {failure.message}"
+            for label, failure in zip(("Latest", "Earlier"), answer.failures, strict=False)
+        ]
+        lines = (*lines[: _LINES - len(failures)], *failures)
+    return lines
+
+
 def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
-    """Says so if a condition has ended without a recovery."""
+    """The details of a resolved alert: how it has ended without a recovery, or nothing after a recovery."""
     job = state.job(alert.namespace, alert.job_id)
     if _is_gone(state, alert):
         return ("It was removed from the cluster.",)
     if (node := state.node(alert.node_id)) is not None and node.lost:
         return (f"The node is still {node.status}.",)
-    if job is not None and not job.stop and not any(group.count for group in job.task_groups):
+    if job is None:
+        return ()
+    if job.stop:
+        return ("The job was stopped.",)
+    if not any(group.count for group in job.task_groups):
         return ("The job was scaled to 0.",)
-    if (
-        job is not None
-        and alert.kind == "deployment"
-        and alert.event_ns
-        and job.reverts_to >= 0
-        and not job.stop
-    ):
+    if alert.kind == "deployment" and alert.event_ns and job.reverts_to >= 0:
         return ("The job still runs the earlier version.",)
-    return ("The job was stopped.",) if job is not None and job.stop else ()
+    return ()
 
 
 def _is_gone(state: State, alert: Alert) -> bool:
@@ -116,7 +122,8 @@ def own_ui_url(served_at: str, rpc_address: str, name: str) -> str:
     url = urlsplit(served_at)
     if url.hostname not in ("0.0.0.0", "::"):
         return served_at
-    return f"{url.scheme}://{host_port(urlsplit(f'//{rpc_address}').hostname or name, url.port or 0)}"
+    host = urlsplit(f"//{rpc_address}").hostname or name
+    return f"{url.scheme}://{host_port(host, url.port or 0)}"
 
 
 def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str) -> dict[str, Any]:
@@ -124,36 +131,61 @@ def payload(message: Message, notifier: StoredNotifier, region: str, ui_url: str
     base = (notifier.spec.ui_url or ui_url).rstrip("/").removesuffix("/ui")
     total = sum(message.counts.values())
     lines = []
-    for each in message.alerts:
-        lines += [_headline(each), *(f"  {line}" for line in (*each.details, _link(base, each)) if line)]
+    for alert in message.alerts:
+        lines.append(_headline(alert))
+        lines += [f"  {line}" for line in (*alert.details, _link(base, alert)) if line]
     if total > len(message.alerts):
         lines.append(f"... and {total - len(message.alerts)} more. `encamp alerts` lists the current alerts.")
     if notifier.dropped:
         lines.append(f"{many(notifier.dropped, 'earlier message')} could not be delivered.")
     lines.append(f"Region {region}, {iso(message.time_ns, UTC)}")
-    title = f"[encamp] {_headline(message.alerts[0])[:150]}" + (
-        f" (and {total - 1} more)" if total > 1 else ""
-    )
-    alerts = [
-        {"id": each.id, "kind": each.kind, "status": each.status, "summary": each.summary, "details": each.details,
-         "severity": "critical" if each.critical else "warning", "namespace": each.namespace, "job": each.job_id,
-         "node": each.node_id, "since": iso(each.event_ns or each.since_ns, UTC), "url": _link(base, each)}
-        for each in message.alerts
-    ]  # fmt: skip
+    title = f"[encamp] {_headline(message.alerts[0])[:150]}"
+    if total > 1:
+        title += f" (and {total - 1} more)"
     return {
-        "id": message.id, "time": iso(message.time_ns, UTC), "notifier": notifier.name, "region": region,
-        "title": title, "text": "\n".join(lines), "counts": message.counts, "dropped": notifier.dropped,
-        "alerts": alerts,
-    }  # fmt: skip
+        "id": message.id,
+        "time": iso(message.time_ns, UTC),
+        "notifier": notifier.name,
+        "region": region,
+        "title": title,
+        "text": "\n".join(lines),
+        "counts": message.counts,
+        "dropped": notifier.dropped,
+        "alerts": [_alert_payload(alert, base) for alert in message.alerts],
+    }
+
+
+def _alert_payload(alert: Alert, base: str) -> dict[str, Any]:
+    return {
+        "id": alert.id,
+        "kind": alert.kind,
+        "status": alert.status,
+        "summary": alert.summary,
+        "details": alert.details,
+        "severity": "critical" if alert.critical else "warning",
+        "namespace": alert.namespace,
+        "job": alert.job_id,
+        "node": alert.node_id,
+        "since": iso(alert.event_ns or alert.since_ns, UTC),
+        "url": _link(base, alert),
+    }
 
 
 def _headline(alert: Alert) -> str:
-    end = "Closed without a recovery: " if alert.details else "Resolved: "
-    return (end if alert.status == "resolved" else "") + " ".join(alert.summary.split())
+    summary = " ".join(alert.summary.split())
+    if alert.status != "resolved":
+        return summary
+    if alert.details:
+        return f"Closed without a recovery: {summary}"
+    return f"Resolved: {summary}"
 
 
 def _link(base: str, alert: Alert) -> str:
-    page = f"clients/{alert.node_id}" if alert.node_id else "alerts"
+    """The page of the web UI for an alert; "" if the UI's URL is unknown."""
+    if not base:
+        return ""
     if alert.job_id:
-        page = f"jobs/{quote(alert.job_id, safe='')}@{alert.namespace}"
-    return base and f"{base}/ui/{page}"
+        return f"{base}/ui/jobs/{quote(alert.job_id, safe='')}@{alert.namespace}"
+    if alert.node_id:
+        return f"{base}/ui/clients/{alert.node_id}"
+    return f"{base}/ui/alerts"

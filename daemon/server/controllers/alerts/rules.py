@@ -55,7 +55,7 @@ class Span:
     down_groups: frozenset[str] = frozenset()
 
     def note_critical(self, now_ns: int, before_ns: int) -> None:
-        """`before_ns`: the time of the previous pass."""
+        """Extend its time as a critical one, or begin another after a gap. `before_ns`: the previous pass."""
         if not self.critical_first_ns or before_ns - self.critical_last_ns >= CLEAR_NS:
             self.critical_first_ns = now_ns
         self.critical_last_ns = now_ns
@@ -87,7 +87,7 @@ class Tracker:
         now_ns: int,
         day_ns: int,
     ) -> None:
-        """`is_undecided`: whether the absence of an alert says nothing about its end."""
+        """Take the alerts of a new pass. `is_undecided`: whether the absence of one says nothing about its end."""
         # the state may forget an event before it is due
         events = (replace(each, status="event") for each in self.alerts.values() if each.event_ns)
         self.alerts = {
@@ -96,21 +96,40 @@ class Tracker:
             if each.status == "firing" or each.event_ns > day_ns - EVENT_NS
         }
         open_ = {each.alert.id: each.alert for each in reported if each.alert.status == "firing"}
+        self._begin_spans(open_, now_ns, day_ns)
+        self._advance_spans(open_, is_undecided, now_ns)
+        self.now_ns = now_ns
+        self.day_ns = day_ns
+        self._inherited = {}
+        unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
+        self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
+
+    def _begin_spans(self, open_: dict[str, Alert], now_ns: int, day_ns: int) -> None:
+        """Begin a span for each condition that is new to this leader. `open_`: those reported as firing."""
         for id_, alert in (self.alerts | open_).items():
-            if alert.status == "firing" and id_ not in self.spans:
-                first_ns = self._inherited.get(id_, now_ns)
-                since_ns = alert.since_ns or day_ns - (now_ns - first_ns)
-                self.spans[id_] = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
-                if id_ in open_ and alert.critical:
-                    # an earlier leader has reported this outage
-                    self.spans[id_].critical_first_ns = 1
-                    self.spans[id_].critical_last_ns = now_ns + RELAPSE_NS
+            if alert.status != "firing" or id_ in self.spans:
+                continue
+            first_ns = self._inherited.get(id_, now_ns)
+            since_ns = alert.since_ns or (day_ns - (now_ns - first_ns))
+            span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
+            if id_ in open_ and alert.critical:
+                # an earlier leader has reported this outage, so it must not look like a relapse
+                span.critical_first_ns = 1
+                span.critical_last_ns = now_ns + RELAPSE_NS
+            self.spans[id_] = span
+
+    def _advance_spans(
+        self, open_: dict[str, Alert], is_undecided: Callable[[Alert], bool], now_ns: int
+    ) -> None:
+        """Extend the spans of conditions that hold or may hold, and drop those that have ended and are not open."""
+        previous_pass_ns = self.now_ns
         for id_, span in list(self.spans.items()):
-            has_ended_unreported = id_ not in open_ and span.last_ns < self.now_ns
-            if id_ in self.alerts and self.alerts[id_].status == "firing":
-                self.alerts[id_] = replace(self.alerts[id_], since_ns=span.alert.since_ns)
-                if self.alerts[id_].critical:
-                    span.note_critical(now_ns, self.now_ns)
+            alert = self.alerts.get(id_)
+            has_ended_unreported = id_ not in open_ and span.last_ns < previous_pass_ns
+            if alert is not None and alert.status == "firing":
+                self.alerts[id_] = replace(alert, since_ns=span.alert.since_ns)
+                if alert.critical:
+                    span.note_critical(now_ns, previous_pass_ns)
                 elif is_undecided(span.alert):
                     span.prolong(now_ns)
                 span.last_ns = now_ns
@@ -118,61 +137,76 @@ class Tracker:
                 span.prolong(now_ns)
             elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
                 del self.spans[id_]
-        self.now_ns = now_ns
-        self.day_ns = day_ns
-        self._inherited = {}
-        unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
-        self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
 
     def note_down_groups(self, id_: str, names: frozenset[str]) -> None:
-        """The outage of a further group is a new one, although the alert of its job is open already."""
+        """Note which groups of a job are down. A further group is a new outage, although the alert is open."""
         if (span := self.spans.get(id_)) is not None:
             if span.down_groups and not names <= span.down_groups:
                 span.critical_first_ns = self.now_ns
             span.down_groups |= names
 
     def news(
-        self, notifier: StoredNotifier, said: Mapping[str, Reported], silences: Sequence[Silence]
+        self, notifier: StoredNotifier, last_reports: Mapping[str, Reported], silences: Sequence[Silence]
     ) -> tuple[list[Reported], bool]:
         """What the notifier has not said yet, and whether more conditions are about to be due."""
         due = {}
         is_more_coming = False
         for id_, alert in self.alerts.items():
-            old = said.get(id_)
-            wait_ns = self._wait_ns(notifier, alert, old) if notifier.spec.wants(alert) else None
+            if not notifier.spec.wants(alert):
+                continue
+            old = last_reports.get(id_)
+            wait_ns = self._wait_ns(notifier, alert, old)
             at_ns = self.day_ns if alert.status == "firing" else alert.event_ns
             if wait_ns is None or wait_ns > GAP_NS or silenced_until(silences, alert) > at_ns:
                 continue
             if wait_ns > 0:
                 is_more_coming = True
                 continue
-            relapses = old.relapses + (old.alert.status != "firing") if old else 0
+            relapses = old.relapses if old is not None else 0
+            if old is not None and old.alert.status != "firing":
+                relapses += 1
             due[id_] = Reported(
                 notifier=notifier.name, alert=alert, time_ns=self.now_ns, relapses=min(relapses, 4)
             )
-        for id_, old in said.items():
+        due.update(self._resolved(notifier, last_reports))
+        # what was rejected may be so again, and must not take other news with it
+        fresh = [
+            record
+            for id_, record in due.items()
+            if not (id_ in last_reports and last_reports[id_].is_rejected)
+        ]
+        news = sorted(fresh or due.values(), key=lambda record: record.alert.order)
+        return news[:CHANGES_MAX], is_more_coming
+
+    def _resolved(
+        self, notifier: StoredNotifier, last_reports: Mapping[str, Reported]
+    ) -> dict[str, Reported]:
+        """New records, by id, for the reported conditions that have been absent for long enough."""
+        resolved = {}
+        for id_, old in last_reports.items():
             if old.alert.status == "firing" and notifier.spec.wants(old.alert):
                 absent_ns = self.now_ns - self.spans[id_].last_ns
                 if absent_ns >= min(CLEAR_MAX_NS, CLEAR_NS * 4**old.relapses):
                     ended = replace(old.alert, status="resolved")
-                    due[id_] = replace(old, alert=ended, time_ns=self.now_ns, is_rejected=False)
-        # what was rejected may be so again, and must not take other news with it
-        fresh = [each for id_, each in due.items() if not (id_ in said and said[id_].is_rejected)]
-        return sorted(fresh or due.values(), key=lambda each: each.alert.order)[:CHANGES_MAX], is_more_coming
+                    resolved[id_] = replace(old, alert=ended, time_ns=self.now_ns, is_rejected=False)
+        return resolved
 
     def _wait_ns(self, notifier: StoredNotifier, alert: Alert, old: Reported | None) -> int | None:
         """How long until the alert is due; None: there is nothing to say now."""
         may_repeat = old is None or self.now_ns - old.time_ns >= REPEAT_NS
-        is_new = alert.event_ns > notifier.create_time_ns and not (
-            old and old.alert.event_ns == alert.event_ns
-        )
+        is_known_event = old is not None and old.alert.event_ns == alert.event_ns
+        is_new_event = alert.event_ns > notifier.create_time_ns and not is_known_event
         if old is not None and old.alert.status == "firing":
             if alert.status != "firing":
                 return None
-            return 0 if is_new and may_repeat else self._wait_again_ns(notifier.spec, alert, old)
+            if is_new_event and may_repeat:
+                return 0
+            return self._wait_again_ns(notifier.spec, alert, old)
         if alert.status == "firing":
-            return 0 if is_new else self.spans[alert.id].first_ns + notifier.spec.after_ns - self.now_ns
-        return 0 if is_new and may_repeat else None
+            if is_new_event:
+                return 0
+            return self.spans[alert.id].first_ns + notifier.spec.after_ns - self.now_ns
+        return 0 if is_new_event and may_repeat else None
 
     def _wait_again_ns(self, spec: Notifier, alert: Alert, old: Reported) -> int | None:
         """How long to wait before a reported condition that still holds is sent again; None if it is not."""
@@ -185,24 +219,25 @@ class Tracker:
             is_better = old.alert.critical and self.now_ns - span.critical_last_ns >= BETTER_NS
             return 0 if is_better else None
         if not old.alert.critical:
+            # a warning has become critical
             return critical_ns + spec.after_ns - self.now_ns
         if critical_ns > old.time_ns:
+            # it has become critical anew since its report
             return critical_ns + max(spec.after_ns, RELAPSE_NS) - self.now_ns
-        return old.time_ns + spec.repeat_ns - self.now_ns if spec.repeat_ns else None
+        if spec.repeat_ns:
+            return old.time_ns + spec.repeat_ns - self.now_ns
+        return None
 
-    def obsolete(self, notifier: StoredNotifier, said: Mapping[str, Reported]) -> list[str]:
+    def obsolete(self, notifier: StoredNotifier, last_reports: Mapping[str, Reported]) -> list[str]:
         """The ids of the records that no decision needs any more."""
         memory_ns = _UNDELIVERED_NS if notifier.queue or notifier.dropped else MEMORY_NS
-        return sorted(
-            id_
-            for id_, old in said.items()
-            if not notifier.spec.wants(old.alert)
-            or (
-                old.alert.status != "firing"
-                and id_ not in self.alerts
-                and self.now_ns - old.time_ns > memory_ns
-            )
-        )[:CHANGES_MAX]
+        ids = []
+        for id_, old in last_reports.items():
+            has_ended = old.alert.status != "firing" and id_ not in self.alerts
+            has_expired = has_ended and self.now_ns - old.time_ns > memory_ns
+            if has_expired or not notifier.spec.wants(old.alert):
+                ids.append(id_)
+        return sorted(ids)[:CHANGES_MAX]
 
 
 @dataclass

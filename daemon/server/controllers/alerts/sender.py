@@ -19,7 +19,7 @@ START_S = 270
 
 
 async def send(order: dict[str, Any]) -> Outcome:
-    """See `Send`."""
+    """Run the helper for one order. A failure is returned as the outcome."""
     try:
         output = await run_helper("daemon.notify", order | {"deadline_s": DEADLINE_S}, START_S + DEADLINE_S)
         # a library may have printed something before

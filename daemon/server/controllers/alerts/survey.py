@@ -41,11 +41,20 @@ class _Agent(NamedTuple):
 
 
 def _reported_tokens(state: State) -> dict[str, int]:
-    """Those that an earlier leader has reported stay in use, although the server that knew this may be gone."""
+    """When the reported alerts about tokens began, by accessor.
+
+    That counts as their last use, because the server that has seen the real one may be gone.
+    """
     alerts = (row.alert for row in state.table("reported").values())
     since_ns = {alert.id: alert.since_ns for alert in alerts if alert.id.startswith("cluster/token/")}
-    accessors = (token.accessor_id for token in state.acl.tokens.values()) if since_ns else ()
-    return {each: since_ns[id_] for each in accessors if (id_ := f"cluster/token/{each[:8]}") in since_ns}
+    if not since_ns:
+        return {}
+    used_ns = {}
+    for token in state.acl.tokens.values():
+        alert_id = f"cluster/token/{token.accessor_id[:8]}"
+        if alert_id in since_ns:
+            used_ns[token.accessor_id] = since_ns[alert_id]
+    return used_ns
 
 
 class Survey:
@@ -83,44 +92,50 @@ class Survey:
 
     async def refresh(self) -> None:
         """Examine the servers and the nodes whose turn it is, if that is due."""
-        state, clock = self._context.state, self._context.clock
+        state = self._context.state
+        clock = self._context.clock
         async with self._lock:
             if clock.mono_s() < self._due_s:
                 return
             members = self._members()
-            names = {
-                _Agent(node.id, False): node.name
-                for node in state.nodes()
-                if not (node.lost and node.is_retired)
-            }
-            names |= {_Agent(member.id, True): member.name for member in members}
+            known_nodes = (node for node in state.nodes() if not (node.lost and node.is_retired))
+            names = {_Agent(node.id, is_server=False): node.name for node in known_nodes}
+            names |= {_Agent(member.id, is_server=True): member.name for member in members}
             self._asked_s = {agent: self._asked_s.get(agent, -inf) for agent in names}
-            servers = [_Agent(member.id, True) for member in members if member.status != "failed"]
+
+            servers = [_Agent(member.id, is_server=True) for member in members if member.status != "failed"]
             nodes = [
-                _Agent(node.id, False) for node in state.nodes() if not node.lost and node.restart is None
+                _Agent(node.id, is_server=False)
+                for node in state.nodes()
+                if not node.lost and node.restart is None
             ]
-            chosen = (*servers, *heapq.nsmallest(_SURVEYED_NODES, nodes, key=self._asked_s.__getitem__))
-            await asyncio.gather(*(self._ask(agent, names[agent]) for agent in chosen))
+            longest_unasked = heapq.nsmallest(_SURVEYED_NODES, nodes, key=lambda agent: self._asked_s[agent])
+            await asyncio.gather(*(self._ask(agent, names[agent]) for agent in (*servers, *longest_unasked)))
+
             for agent in self._misses.keys() - {*servers, *nodes}:
                 self._forget_silence(agent)
-            self._of_agents = {agent: found for agent, found in self._of_agents.items() if agent in names}
-            self._token_use = {
-                id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens
-            }
-            self._unexamined = {name for agent, name in names.items() if agent not in self._of_agents}
-            self._alerts = [
-                each for found in (*self._of_agents.values(), *self._of_silence.values()) for each in found
-            ]
-            self._alerts += cluster_conditions.of_schedules(state, clock.wall_ns())
+            self._collect_alerts(names)
             self._due_s = clock.mono_s() + _SURVEY_S
 
+    def _collect_alerts(self, names: dict[_Agent, str]) -> None:
+        """Forget the agents and tokens that are gone, and list the alerts anew. `names`: of all current agents."""
+        state = self._context.state
+        self._of_agents = {agent: alerts for agent, alerts in self._of_agents.items() if agent in names}
+        self._token_use = {id_: at_ns for id_, at_ns in self._token_use.items() if id_ in state.acl.tokens}
+        self._unexamined = {name for agent, name in names.items() if agent not in self._of_agents}
+        self._alerts = []
+        for alerts in (*self._of_agents.values(), *self._of_silence.values()):
+            self._alerts += alerts
+        self._alerts += cluster_conditions.of_schedules(state, self._context.clock.wall_ns())
+
     async def _ask(self, agent: _Agent, name: str) -> None:
+        """Examine one agent, and keep the alerts about its diagnosis or its silence."""
         clock = self._context.clock
         self._asked_s[agent] = clock.mono_s()
         asked_ns = clock.wall_ns()
         try:
             async with asyncio.timeout(_EXAMINE_S):
-                said = await self._examine(agent.id, agent.is_server)
+                diagnosis = await self._examine(agent.id, agent.is_server)
         except TimeoutError:
             self._misses[agent] += 1
             if self._misses[agent] >= _MISSES_MAX:
@@ -133,11 +148,11 @@ class Survey:
             return
         self._forget_silence(agent)
         # it has read its clock at some moment between the request and the response
-        ahead_ns = said.wall_ns - min(max(said.wall_ns, asked_ns), clock.wall_ns())
-        examined = Examined(name, agent.is_server, said, ahead_ns / NS_PER_S)
+        ahead_ns = diagnosis.wall_ns - min(max(diagnosis.wall_ns, asked_ns), clock.wall_ns())
+        examined = Examined(name, agent.is_server, diagnosis, ahead_ns / NS_PER_S)
         self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
         if agent.is_server:
-            for accessor, used_ns in said.token_use.items():
+            for accessor, used_ns in diagnosis.token_use.items():
                 self._token_use[accessor] = max(used_ns, self._token_use.get(accessor, 0))
 
     def _forget_silence(self, agent: _Agent) -> None:
