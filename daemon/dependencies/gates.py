@@ -47,39 +47,43 @@ class Gates:
         self._known: dict[Vertex, Gate | None] = {}
 
     def of(self, job: Job, group: TaskGroup) -> Gate | None:
-        """None if the group may get new allocations."""
+        """The gate of a group; None if it may get new allocations. The gates of its dependencies are found first."""
         # not recursive: a pipeline may have thousands of steps. A group that is met again on the path is part of a
         # cycle, which simultaneous submissions or a revert can make, and ends the chain
         path = [(job, group)]
         entered = set()
         while path:
-            owner, last = path[-1]
-            if (owner.id, last.name) in self._known:
+            top_job, top_group = path[-1]
+            vertex = (top_job.id, top_group.name)
+            if vertex in self._known:
                 path.pop()
-            elif (owner.id, last.name) in entered:
-                self._known[owner.id, last.name] = self._gate(*path.pop())
+            elif vertex in entered:
+                path.pop()
+                self._known[vertex] = self._gate(top_job, top_group)
             else:
-                entered.add((owner.id, last.name))
-                found = (each for one in owner.dependencies(last) for each in targets(owner, one, self._find))
-                path += [each for each in found if (each[0].id, each[1].name) not in entered]
+                entered.add(vertex)
+                for dependency in top_job.dependencies(top_group):
+                    for other_job, other_group in targets(top_job, dependency, self._find):
+                        if (other_job.id, other_group.name) not in entered:
+                            path.append((other_job, other_group))
         return self._known[job.id, group.name]
 
     def _gate(self, job: Job, group: TaskGroup) -> Gate | None:
-        mine = [each for each in self._of_group(job, group) if each.job_version == job.version]
-        since_ns = max((job.submit_time_ns, *(each.create_time_ns for each in mine)))
+        """The worst of a group's unmet dependencies, with the earliest of their deadlines."""
+        allocs = [alloc for alloc in self._of_group(job, group) if alloc.job_version == job.version]
+        since_ns = max((job.submit_time_ns, *(alloc.create_time_ns for alloc in allocs)))
         if was_done_before(self._state, job, group):
             return None
-        found = [
-            self._timed(gate, each, since_ns)
-            for each in job.dependencies(group)
-            for gate in self._unmet(job, each, has_begun=bool(mine))
+        gates = [
+            self._timed(gate, dependency, since_ns)
+            for dependency in job.dependencies(group)
+            for gate in self._unmet(job, dependency, has_begun=bool(allocs))
         ]
-        if not found:
+        if not gates:
             return None
-        first = max(found, key=lambda gate: (gate.has_timed_out, gate.is_final))
-        return first._replace(
-            deadline_ns=min((each.deadline_ns for each in found if each.deadline_ns), default=0)
-        )
+        worst = max(gates, key=lambda gate: (gate.has_timed_out, gate.is_final))
+        deadline_ns = min((gate.deadline_ns for gate in gates if gate.deadline_ns), default=0)
+        return worst._replace(deadline_ns=deadline_ns)
 
     def _timed(self, gate: Gate, dependency: Dependency, since_ns: int) -> Gate:
         if not dependency.timeout_ns:
@@ -90,15 +94,16 @@ class Gates:
         return gate._replace(chain=(first, *gate.chain[1:]), is_final=True, has_timed_out=True)
 
     def _unmet(self, job: Job, dependency: Dependency, *, has_begun: bool) -> Iterator[Gate]:
-        found = list(targets(job, dependency, self._find))
-        if not found:
+        """A gate for each group that the dependency names and that does not meet its condition."""
+        awaited = list(targets(job, dependency, self._find))
+        if not awaited:
             what = f'group "{dependency.group}" of job' if self._find(dependency.job) else "job"
             yield Gate((f'{what} "{dependency.job}" does not exist',))
         # a job is up without its optional groups
-        required = [(other, group) for other, group in found if group.count]
+        required = [(other, group) for other, group in awaited if group.count]
         if required and not dependency.group:
-            found = required
-        for other, group in found:
+            awaited = required
+        for other, group in awaited:
             condition = dependency.condition or ("complete" if other.ends(group) else "healthy")
             # the work was complete when this version began; running it again must not keep replacements waiting
             if condition == "complete" and has_begun and other.id != job.id:
@@ -107,19 +112,16 @@ class Gates:
                 continue
             name = f'group "{group.name}"' + (f' of job "{other.id}"' if other.id != job.id else "")
             link = f"{name} is not {condition}: {lack.text}"
-            before = self._known.get((other.id, group.name))
-            if before is None or other.stop or self._is_busy(other, group):
+            its_gate = self._known.get((other.id, group.name))
+            if its_gate is None or other.stop or self._is_busy(other, group):
                 yield Gate((link,), (other.id, group.name), lack.is_final)
             else:
-                rest = (
-                    before.chain
-                    if len(before.chain) <= _SHOWN
-                    else (*before.chain[: _SHOWN - 2], "...", before.chain[-1])
-                )
-                is_final = lack.is_final or (before.is_final and other.ends(group))
-                yield Gate((link, *rest), before.cause, is_final)
+                # that group is waiting itself, so the chain continues
+                is_final = lack.is_final or (its_gate.is_final and other.ends(group))
+                yield Gate((link, *_shortened(its_gate.chain)), its_gate.cause, is_final)
 
     def _lack(self, job: Job, other: Job, group: TaskGroup, condition: str) -> Unmet | None:
+        """Why a group of `other`, on which `job` depends, does not meet the condition; None if it does."""
         if other.periodic is not None or other.parameterized_job is not None:
             if other.id != job.id:
                 return Unmet("its job only launches other jobs")
@@ -147,14 +149,24 @@ class Gates:
         return self._allocs[job.id][group.name]
 
 
+def _shortened(chain: tuple[str, ...]) -> tuple[str, ...]:
+    """Leave out the middle of a long chain."""
+    if len(chain) <= _SHOWN:
+        return chain
+    return (*chain[: _SHOWN - 2], "...", chain[-1])
+
+
 def holds(state: State, job: Job, now_ns: int) -> dict[str, Hold]:
     """The groups of a job that get no new allocation now, for the scheduler."""
+    if job.stop:
+        return {}
     gates = Gates(state, job.namespace, now_ns)
-    return {
-        group.name: Hold(reason="; ".join(gate.chain), is_final=gives_up(job, gate))
-        for group in job.task_groups
-        if not job.stop and (gate := gates.of(job, group)) is not None
-    }
+    held = {}
+    for group in job.task_groups:
+        gate = gates.of(job, group)
+        if gate is not None:
+            held[group.name] = Hold(reason="; ".join(gate.chain), is_final=gives_up(job, gate))
+    return held
 
 
 def gives_up(job: Job, gate: Gate) -> bool:

@@ -42,7 +42,7 @@ class Budget:
         self.counts = Counter(self._instances.values())
 
     def status(self, alloc: Allocation) -> Availability | None:
-        """None for an allocation that is no instance, because it has ended or is a canary."""
+        """The availability of an instance; None for an allocation that has ended or is a canary."""
         return self._instances.get(alloc.id)
 
     def set_status(self, alloc: Allocation, status: Availability) -> None:
@@ -104,6 +104,7 @@ class Budget:
                 return not awaits_starts and self.spare(max_parallel) >= 0
 
     def _is_last_of_route(self, alloc: Allocation) -> bool:
+        """Whether it serves a route that is being handed over, and no other such instance is available."""
         if alloc.id not in self._handing_over or self.status(alloc) in (None, Availability.FAILING):
             return False
         others = (self._instances.get(other) for other in self._handing_over if other != alloc.id)

@@ -37,7 +37,9 @@ class Calendar(NamedTuple):
 
     def day_ns(self, time_ns: int) -> int:
         """The time of day at that time, in ns since 1970; 0, which means never, stays 0."""
-        return time_ns + self.ahead_ns(time_ns) if time_ns and self.steps else time_ns
+        if not time_ns or not self.steps:
+            return time_ns
+        return time_ns + self.ahead_ns(time_ns)
 
     def time_ns(self, day_ns: int) -> int:
         """The inverse of `day_ns`. The cluster's time stood still during a gap, so all of it gives the gap's end."""
@@ -52,10 +54,12 @@ class Calendar(NamedTuple):
     def since(self, from_ns: int, ahead_ns: int) -> Calendar:
         """The calendar with one more step, which replaces all later ones."""
         kept = tuple(step for step in self.steps if step.from_ns < from_ns)
-        if ahead_ns != (kept[-1].ahead_ns if kept else 0):
+        last_ahead_ns = kept[-1].ahead_ns if kept else 0
+        if ahead_ns != last_ahead_ns:
             kept = (*kept, Step(from_ns, ahead_ns))
         if len(kept) > STEPS_KEPT:
-            kept = (Step(0, kept[-STEPS_KEPT].ahead_ns), *kept[1 - STEPS_KEPT :])
+            oldest, *newer = kept[-STEPS_KEPT:]
+            kept = (Step(0, oldest.ahead_ns), *newer)
         return Calendar(kept)
 
 

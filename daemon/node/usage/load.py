@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from typing import NamedTuple
 
 from daemon.api.usage import NODE_REPORT_LOAD, ReportLoadRequest
 from daemon.model.errors import EncampError
@@ -25,10 +26,19 @@ from plugins.driver import DriverError, TaskStats
 
 log = logging.getLogger("encamp.node")
 
-#: the id of an allocation, and its running tasks with their attempts.
-_Instance = tuple[str, tuple[tuple[str, int], ...]]
-#: the time, and the statistics of all those tasks, or of none.
-_Reading = tuple[float, dict[str, TaskStats]]
+
+class _Instance(NamedTuple):
+    """An allocation between two restarts of its tasks."""
+
+    alloc_id: str
+    #: the name and the attempt of each running task.
+    tasks: tuple[tuple[str, int], ...]
+
+
+class _Reading(NamedTuple):
+    time_s: float
+    #: by task; empty unless all running tasks could be sampled.
+    stats: dict[str, TaskStats]
 
 
 class LoadReporter:
@@ -49,7 +59,7 @@ class LoadReporter:
         self._last: dict[_Instance, _Reading | None] = {}
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Measure and report, at the interval that the leader asks for, until cancelled."""
         interval_s = LOAD_INTERVAL_S
         while True:
             await asyncio.sleep(interval_s)
@@ -64,30 +74,43 @@ class LoadReporter:
                     log.debug("cannot report the load for autoscaling: %s", error)
 
     async def _measure(self) -> dict[str, AllocLoad]:
-        ready = {key: each for each in self._runners() if (key := self._ready(each))}
-        due = [key for key in ready if key in self._last]
-        readings = dict(zip(due, await asyncio.gather(*(_read(ready[key], key) for key in due)), strict=True))
-        last, self._last = self._last, {key: readings.get(key) for key in ready}
-        return {key[0]: self._load(ready[key], before, readings[key]) for key in due if (before := last[key])}
+        """Take a reading of the ready allocations. Returns the load, by id, of those that have an earlier one."""
+        ready: dict[_Instance, AllocRunner] = {}
+        for runner in self._runners():
+            instance = self._ready(runner)
+            if instance is not None:
+                ready[instance] = runner
+        due = [instance for instance in ready if instance in self._last]
+        results = await asyncio.gather(*(_read(ready[instance], instance) for instance in due))
+        readings = dict(zip(due, results, strict=True))
+        previous = self._last
+        self._last = {instance: readings.get(instance) for instance in ready}
+        loads = {}
+        for instance, reading in readings.items():
+            before = previous[instance]
+            if before is not None:
+                loads[instance.alloc_id] = self._load(ready[instance], before, reading)
+        return loads
 
     def _ready(self, runner: AllocRunner) -> _Instance | None:
+        """The instance to measure; None unless it has a target, its main tasks run, and its checks have passed once."""
         if runner.core.ending or runner.placed.group.target is None:
             return None
         tasks = runner.core.tasks.values()
         if any(each.spec.role == Role.MAIN and each.record.phase != Phase.RUNNING for each in tasks):
             return None
-        key = (
-            runner.alloc_id,
-            tuple(
-                (each.spec.name, each.record.attempt) for each in tasks if each.record.phase == Phase.RUNNING
-            ),
+        running = (task for task in tasks if task.record.phase == Phase.RUNNING)
+        instance = _Instance(
+            runner.alloc_id, tuple((task.spec.name, task.record.attempt) for task in running)
         )
-        return key if key in self._last or not runner.checks.why_not() else None
+        has_passed_checks = instance in self._last or not runner.checks.why_not()
+        return instance if has_passed_checks else None
 
     def _load(self, runner: AllocRunner, before: _Reading, after: _Reading) -> AllocLoad:
-        span_ns = (after[0] - before[0]) * 1e9
-        old = before[1]
-        new = after[1]
+        """The use of CPU and memory, in thousandths of what the running tasks have reserved."""
+        span_ns = (after.time_s - before.time_s) * 1e9
+        old = before.stats
+        new = after.stats
         if not (old and new):
             return AllocLoad()
         reserved = [
@@ -101,12 +124,13 @@ class LoadReporter:
         )
 
 
-async def _read(runner: AllocRunner, key: _Instance) -> _Reading:
+async def _read(runner: AllocRunner, instance: _Instance) -> _Reading:
+    """Sample the running tasks, if the group scales by CPU or memory."""
     loop = asyncio.get_running_loop()
     target = runner.placed.group.target
     if not target or not (target.cpu or target.memory):
-        return loop.time(), {}
-    tasks = key[1]
+        return _Reading(loop.time(), {})
+    tasks = instance.tasks
     usage = {}
     # `job why` reports what is missing
     with suppress(DriverError, EncampError, OSError):
@@ -117,4 +141,4 @@ async def _read(runner: AllocRunner, key: _Instance) -> _Reading:
                 if stats := samples.get(id_):
                     usage[name] = stats
     is_complete = len(usage) == len(tasks)
-    return loop.time(), usage if is_complete else {}
+    return _Reading(loop.time(), usage if is_complete else {})

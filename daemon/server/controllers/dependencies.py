@@ -8,11 +8,12 @@ deployment when a dependency has timed out.
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 
 from daemon.dependencies.gates import Gates, gives_up
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.model.base import NS_PER_S
-from daemon.model.deployment import DeploymentChange
+from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import DeploymentStatus, EvalStatus, Trigger
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
@@ -65,12 +66,14 @@ class DependencyController(Controller):
     async def reconcile(self) -> float | None:
         """Check the jobs that are due."""
         clock = self._context.clock
-        for key in sorted(key for key, at_ns in self._due.items() if at_ns <= clock.now_ns()):
+        due = sorted(key for key, at_ns in self._due.items() if at_ns <= clock.now_ns())
+        for key in due:
             # before the check, during which a change may make it due again
             self._due[key] = clock.now_ns() + int(RESYNC_S * NS_PER_S)
             job = self._context.state.job(*key)
             try:
-                if (job is None or not await self._check(job)) and self._due[key]:
+                still_waits = job is not None and await self._check(job)
+                if not still_waits and self._due[key] != 0:
                     del self._due[key]
             except BaseException:
                 self._due[key] = 0
@@ -81,7 +84,7 @@ class DependencyController(Controller):
         return max(0, min(self._due.values()) - clock.now_ns()) / NS_PER_S
 
     async def _check(self, job: Job) -> bool:
-        """Returns whether the job still waits."""
+        """Update the job's deployment, and evaluate the job if a wait has ended. Returns whether it still waits."""
         context = self._context
         state = self._context.state
         now_ns = self._context.clock.now_ns()
@@ -92,31 +95,19 @@ class DependencyController(Controller):
         found = {group.name: gates.of(job, group) for group in job.task_groups if group.name in awaited}
         waiting = {name: gate for name, gate in found.items() if gate is not None and not gives_up(job, gate)}
         if awaited:
-            named = {each.job for group in job.task_groups for each in job.dependencies(group) if each.job}
-            for job_id in {job.id, *named}:
-                self._waiters.setdefault((job.namespace, job_id), set()).add(job.key)
+            self._follow_dependencies(job)
         deadlines = [gate.deadline_ns for gate in waiting.values() if gate.deadline_ns]
         self._due[job.key] = min([self._due[job.key], *deadlines])
 
         deployment = state.latest_deployment(*job.key)
         if deployment is not None and deployment.active and deployment.job_version == job.version:
             paused = tuple(sorted(waiting.keys() & deployment.task_groups.keys()))
-            if late := [name for name in paused if waiting[name].has_timed_out]:
-                description = f"group {late[0]!r}: {'; '.join(waiting[late[0]].chain)}"
-                change = DeploymentChange(
-                    deployment_id=deployment.id,
-                    status=DeploymentStatus.FAILED,
-                    status_description=description,
-                )
-                evaluation = context.evaluation(job, Trigger.DEPLOYMENT_WATCHER, deployment_id=deployment.id)
-                revert = deployment.task_groups[late[0]].auto_revert
-                await context.propose(
-                    DeploymentStatusUpdate(
-                        time_ns=now_ns, change=change, revert=revert, evaluation=evaluation
-                    )
-                )
+            if timed_out := [name for name in paused if waiting[name].has_timed_out]:
+                name = timed_out[0]
+                await self._fail(job, deployment, name, waiting[name].chain, now_ns)
                 return True
-            if paused != tuple(sorted(name for name, each in deployment.task_groups.items() if each.waiting)):
+            paused_before = {name for name, group in deployment.task_groups.items() if group.waiting}
+            if set(paused) != paused_before:
                 await context.propose(
                     DeploymentWait(time_ns=now_ns, deployment_id=deployment.id, groups=paused)
                 )
@@ -125,6 +116,27 @@ class DependencyController(Controller):
             evaluation = context.evaluation(job, Trigger.QUEUED_ALLOCS)
             await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=(evaluation,)))
         return bool(awaited)
+
+    def _follow_dependencies(self, job: Job) -> None:
+        """Check the job again when it changes, or a job that it depends on."""
+        named = {each.job for group in job.task_groups for each in job.dependencies(group) if each.job}
+        for job_id in {job.id, *named}:
+            self._waiters.setdefault((job.namespace, job_id), set()).add(job.key)
+
+    async def _fail(
+        self, job: Job, deployment: Deployment, group: str, causes: Sequence[str], now_ns: int
+    ) -> None:
+        """Fail a deployment, because a dependency of this group has timed out."""
+        change = DeploymentChange(
+            deployment_id=deployment.id,
+            status=DeploymentStatus.FAILED,
+            status_description=f"group {group!r}: {'; '.join(causes)}",
+        )
+        evaluation = self._context.evaluation(job, Trigger.DEPLOYMENT_WATCHER, deployment_id=deployment.id)
+        revert = deployment.task_groups[group].auto_revert
+        await self._context.propose(
+            DeploymentStatusUpdate(time_ns=now_ns, change=change, revert=revert, evaluation=evaluation)
+        )
 
 
 def _affected_jobs(changes: Changes) -> set[JobKey]:
@@ -143,7 +155,7 @@ def _affected_jobs(changes: Changes) -> set[JobKey]:
 
 
 def check_cycles(submission: Submission) -> list[str]:
-    """A step of admission. Only an otherwise valid job is searched."""
+    """A step of admission: refuse a cycle of dependencies. Only an otherwise valid job is searched."""
     job = submission.job
     if not job.has_dependencies or submission.problems:
         return []

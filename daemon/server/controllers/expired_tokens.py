@@ -22,7 +22,7 @@ class ExpiredTokens(Controller):
         self._config = config
 
     async def reconcile(self) -> float:
-        """Global tokens are deleted in the authoritative region."""
+        """Delete the tokens that expired long enough ago; global ones only in the authoritative region."""
         before_ns = self._context.clock.wall_ns() - int(self._config.acl_token_gc_threshold_s * NS_PER_S)
         is_replica = self._config.authoritative_region not in ("", self._context.region)
         expired = sorted(

@@ -70,6 +70,7 @@ class KeyRotation(Controller):
         self.wake()
 
     async def _renew_keys(self, *, is_due: bool) -> None:
+        """Wrap all keys anew, and add one if there is none, the newest is old, or an operator asks (`is_due`)."""
         now_ns = self._context.clock.now_ns()
         keys = self._context.state.variables.root_keys
         after = [self._encrypter.wrapped_anew(key) for key in keys]
@@ -77,7 +78,8 @@ class KeyRotation(Controller):
             latest_ns = keys[0].create_time_ns if keys else 0
             signing, modulus = await in_thread(self._encrypter.make_signing)
             new = self._encrypter.new_key(max(now_ns, latest_ns + 1), signing, modulus)
-            if keys and not is_due and self._context.state.feature_level >= RootKey.newer["signs_from_ns"]:
+            is_scheduled = bool(keys) and not is_due
+            if is_scheduled and self._context.state.feature_level >= RootKey.newer["signs_from_ns"]:
                 new = replace(new, signs_from_ns=new.create_time_ns + PUBLISH_NS)
             after.insert(0, new)
         await self._put(keys, after)
@@ -118,7 +120,9 @@ class KeyRotation(Controller):
         open_ = self._encrypter.open_secret
         state = self._context.state
         newest = state.variables.root_keys[0].id
-        stale = [each for each in state.acl.secrets() if each[2].key_id != newest]
+        stale = [
+            (table, key, secret) for table, key, secret in state.acl.secrets() if secret.key_id != newest
+        ]
         for at in range(0, len(stale), _SECRETS_AT_ONCE):
             secrets = tuple(
                 (table, key, old, seal(table, key, open_(table, key, old)))
@@ -127,15 +131,16 @@ class KeyRotation(Controller):
             await self._context.propose(SecretsReseal(time_ns=self._context.clock.now_ns(), secrets=secrets))
 
     def _old(self) -> Iterator[list[SealedVariable]]:
+        """The variables that an older key has encrypted, in batches for one log entry each."""
         variables = self._context.state.variables
         newest = variables.root_keys[0].id
         batch: list[SealedVariable] = []
         size = 0
-        for each in variables.below(""):
-            if not each.data or each.key_id == newest:
+        for variable in variables.below(""):
+            if not variable.data or variable.key_id == newest:
                 continue
-            batch.append(each)
-            size += len(each.data)
+            batch.append(variable)
+            size += len(variable.data)
             if size >= _ENTRY_BYTES:
                 yield batch
                 batch = []
@@ -144,6 +149,7 @@ class KeyRotation(Controller):
             yield batch
 
     async def _forget_unused(self) -> None:
+        """Remove the root keys that encrypt nothing, and whose tokens are no longer in use."""
         variables = self._context.state.variables
         keys = variables.root_keys
         used = {each.key_id for each in variables.below("")} | {keys[0].id}

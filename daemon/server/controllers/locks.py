@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, NotFound
@@ -24,13 +25,18 @@ Key = tuple[str, str]
 _RETRY_S = 5.0
 
 
+class _Lease(NamedTuple):
+    lock_id: str
+    end_s: float
+
+
 class Locks(Controller):
     """Releases locks that have expired."""
 
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
-        #: variable -> (id of its lock, when that ends).
-        self._ends: dict[Key, tuple[str, float]] = {}
+        #: by variable.
+        self._ends: dict[Key, _Lease] = {}
 
     def reset(self) -> None:
         """Give every holder a full time."""
@@ -49,16 +55,16 @@ class Locks(Controller):
     def _follow(self, key: Key, variable: SealedVariable | None) -> None:
         if variable is None or variable.lock is None:
             self._ends.pop(key, None)
-        elif key not in self._ends or self._ends[key][0] != variable.lock.id:
+        elif key not in self._ends or self._ends[key].lock_id != variable.lock.id:
             self._start(key, variable.lock)
 
     def _start(self, key: Key, lock: VariableLock) -> None:
         lasts_s = (2 * lock.ttl_ns + lock.lock_delay_ns) / NS_PER_S
-        self._ends[key] = (lock.id, self._context.clock.mono_s() + lasts_s)
+        self._ends[key] = _Lease(lock.id, self._context.clock.mono_s() + lasts_s)
         self.wake()
 
     def renew(self, namespace: str, path: str, lock_id: str) -> None:
-        """Count from now on. Raises: NotFound, Conflict."""
+        """Give the holder of a lock a full time from now on. Raises: NotFound, Conflict."""
         variable = self._context.state.variables.get(namespace, path)
         if variable is None or variable.lock is None:
             raise NotFound(f"the variable {path!r} is not locked any more")
@@ -89,6 +95,6 @@ class Locks(Controller):
             self._ends.pop(key, None)
         except EncampError as error:
             log.warning("the lock on variable %s/%s is released later: %s", namespace, path, error)
-            self._ends[key] = (lock_id, self._context.clock.mono_s() + _RETRY_S)
+            self._ends[key] = _Lease(lock_id, self._context.clock.mono_s() + _RETRY_S)
         else:
             log.info("the lock on variable %s/%s has expired: its holder did not renew it", namespace, path)

@@ -10,7 +10,7 @@ from daemon.state.commands import JobsPurge
 
 
 class Purges(Controller):
-    """Idle unless a purge is waiting."""
+    """Completes the purges that wait for tasks to end. Idle while there is none."""
 
     failure = "purging stopped jobs failed and will be retried"
     pause_s = 0.02

@@ -61,9 +61,10 @@ class Shared(NamedTuple):
 
 
 def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Shared]:
-    """By table name. A table comes after those that its rows refer to."""
+    """How each shared table is copied, by its name. A table comes after those that its rows refer to."""
 
-    def by(command: Callable[..., c.Command], field: str) -> Callable[[Any], Awaitable[object]]:
+    def put_with(command: Callable[..., c.Command], field: str) -> Callable[[Any], Awaitable[object]]:
+        """A function that proposes this command, with a row in the given field."""
         return lambda value: context.propose(command(time_ns=context.clock.now_ns(), **{field: value}))
 
     def shared(resource: Resource[Any], put: Callable[[Any], Awaitable[object]], **more: Any) -> Shared:
@@ -73,7 +74,7 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
         return Shared(resource.row, put, delete, **more)
 
     def at_our_level(put: Callable[[Any], Awaitable[object]]) -> Callable[[Any], Awaitable[object]]:
-        """The authoritative region may have been upgraded first."""
+        """Make `put` drop what our servers cannot read: the authoritative region may have been upgraded first."""
 
         def put_readable(row: Any) -> Awaitable[object]:
             if context.state.feature_level < CREATORS_SINCE:
@@ -83,21 +84,21 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
         return put_readable
 
     methods = MethodStore(context, tokens)
-    put_quota = by(partial(c.QuotaUpsert, region=context.region), "quota")
+    put_quota = put_with(partial(c.QuotaUpsert, region=context.region), "quota")
     own = {
         api.QUOTAS: shared(api.QUOTAS, put_quota, sent=partial(as_kind, QuotaSpec)),
-        api.NODE_POOLS: shared(api.NODE_POOLS, by(c.NodePoolUpsert, "pool")),
-        api.NAMESPACES: shared(api.NAMESPACES, by(c.NamespaceUpsert, "namespace")),
-        api.POLICIES: shared(api.POLICIES, by(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
-        api.ROLES: shared(api.ROLES, by(c.RolePut, "role")),
+        api.NODE_POOLS: shared(api.NODE_POOLS, put_with(c.NodePoolUpsert, "pool")),
+        api.NAMESPACES: shared(api.NAMESPACES, put_with(c.NamespaceUpsert, "namespace")),
+        api.POLICIES: shared(api.POLICIES, put_with(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
+        api.ROLES: shared(api.ROLES, put_with(c.RolePut, "role")),
         api.AUTH_METHODS: shared(api.AUTH_METHODS, at_our_level(methods.put), sent=methods.open),
-        api.BINDING_RULES: shared(api.BINDING_RULES, at_our_level(by(c.BindingRulePut, "rule"))),
+        api.BINDING_RULES: shared(api.BINDING_RULES, at_our_level(put_with(c.BindingRulePut, "rule"))),
         api.TOKENS: shared(
             api.TOKENS, at_our_level(tokens.put), sent=tokens.open, is_shared=lambda row: row.global_
         ),
     }
     return {
-        each.table: own.get(each) or shared(each, by(c.PLAIN_COMMANDS[each.table].put, "row"))
+        each.table: own.get(each) or shared(each, put_with(c.PLAIN_COMMANDS[each.table].put, "row"))
         for each in _SHARED
     }
 
@@ -105,9 +106,11 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
 def is_shared_write(state: State, request: Any, call: Call) -> bool:
     """Whether a request must be handled in the authoritative region."""
     if call.operation is api.TOKEN_PUT:
-        return bool((state.acl.tokens.get(request.acl_token.accessor_id) or request.acl_token).global_)
+        stored = state.acl.tokens.get(request.acl_token.accessor_id)
+        return bool((stored or request.acl_token).global_)
     if call.operation is api.TOKEN_DELETE:
-        return (token := state.acl.tokens.get(request.id)) is not None and token.global_
+        stored = state.acl.tokens.get(request.id)
+        return stored is not None and stored.global_
     if isinstance(request, api.LoginRequest | api.AuthUrlRequest | api.CompleteAuthRequest):
         method = state.acl.auth_methods.get(request.auth_method_name)
         return method is not None and method.is_global
@@ -158,11 +161,11 @@ class Replication(Controller):
         self._authority: AuthorityRecord | None = None
 
     def reset(self) -> None:
-        """A restored backup may have older copies."""
+        """Copy everything again, because a restored backup may have older copies."""
         self._seen = self._copied = 0
 
     async def reconcile(self) -> float:
-        """Wait for a change there, and copy it."""
+        """Wait for a change in the authoritative region, and copy it."""
         request = api.SharedRequest(
             after_index=self._copied, min_query_index=self._seen, max_query_time_ns=WAIT_S * NS_PER_S
         )
@@ -196,32 +199,36 @@ class Replication(Controller):
             log.warning("this region differs from region %s until this is resolved: %s", region, message)
         self._seen = answer.index
         self._refused = refused
-        self._copied = answer.index if is_complete else self._copied
+        if is_complete:
+            self._copied = answer.index
         return 0
 
     async def _check_authority(self, region: str, answer: api.SharedResponse) -> None:
         """Remember who has answered. Raises: Conflict, when that is a new and empty cluster; Unavailable."""
         state = self._context.state
-        found = AuthorityRecord(
+        responder = AuthorityRecord(
             region=region, cluster_id=answer.cluster_id or self._regions.cluster_id(region)
         )
-        if not found.cluster_id:
+        if not responder.cluster_id:
             raise Unavailable(f"region {region!r} has not reported its cluster id yet")
         can_store = state.feature_level >= c.AuthoritySet.since
         known = state.table("copied_from").get("") or self._authority
-        if known is not None and known != found:
+        if known is not None and known != responder:
             self.reset()
             if known.region == region and not (answer.is_continued or answer.index >= LEAP):
                 raise Conflict(
-                    f"region {region!r} is now the new cluster {found.cluster_id} instead of {known.cluster_id}; "
+                    f"region {region!r} is now the new cluster {responder.cluster_id} instead of {known.cluster_id}; "
                     "restore its backup, or replace the copies here with its objects by running "
                     f"`encamp region accept-authority -region {self._context.region}`"
                 )
-        if can_store and found != state.table("copied_from").get(""):
-            await self._context.propose(c.AuthoritySet(time_ns=self._context.clock.now_ns(), authority=found))
-        self._authority = None if can_store else found
+        if can_store and responder != state.table("copied_from").get(""):
+            await self._context.propose(
+                c.AuthoritySet(time_ns=self._context.clock.now_ns(), authority=responder)
+            )
+        self._authority = None if can_store else responder
 
     async def _delete(self, known: list[tuple[str, Shared, api.SharedTable]], refused: set[str]) -> None:
+        """Delete the rows that the authoritative region no longer has, and add the refusals to `refused`."""
         for name, shared, theirs in reversed(known):
             gone = _rows(self._context.state, name, shared).keys() - set(theirs.keys)
             await _write_all(shared.delete, sorted(gone), refused)
@@ -230,11 +237,11 @@ class Replication(Controller):
 
 
 async def _write_all(write: Callable[[Any], Awaitable[object]], values: list[Any], refused: set[str]) -> None:
-    """Note the writes that the state refuses. Raises: EncampError, when the log takes no writes."""
+    """Write in batches, and add the refusals to `refused`. Raises: EncampError, when the log takes no writes."""
     for at in range(0, len(values), _WRITES_AT_ONCE):
-        for result in await asyncio.gather(
-            *map(write, values[at : at + _WRITES_AT_ONCE]), return_exceptions=True
-        ):
+        batch = values[at : at + _WRITES_AT_ONCE]
+        results = await asyncio.gather(*map(write, batch), return_exceptions=True)
+        for result in results:
             if isinstance(result, Conflict | InvalidInput):
                 refused.add(result.message)
             elif isinstance(result, BaseException):

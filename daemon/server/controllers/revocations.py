@@ -55,9 +55,14 @@ class Revocations(Controller):
         self._known[region] = answer.index
 
     async def _revoke(self, region: str, revoked: Sequence[EnrolledKey]) -> None:
+        """Revoke those of another region's revoked keys that are not revoked here yet."""
         keys = self._context.state.keys
         now = self._context.clock.now_ns()
-        late = [key for key in revoked if (ours := keys.get(key.id)) is None or not ours.revoked]
+        late = []
+        for key in revoked:
+            ours = keys.get(key.id)
+            if ours is None or not ours.revoked:
+                late.append(key)
         if not late:
             return
         for key in late:

@@ -43,7 +43,7 @@ class WallTimeController(Controller):
         return self._context.clock.wall_ns() - now, now
 
     async def reconcile(self) -> float:
-        """Compare the two clocks."""
+        """Record a lasting difference between the two clocks, or else the time, if the log has been idle."""
         state = self._context.state
         ahead, now = self._offset()
         if abs(ahead - self._ahead_ns) > SLACK_NS:
@@ -59,5 +59,6 @@ class WallTimeController(Controller):
             await self._context.propose(CalendarStep(time_ns=now, from_ns=self._since_ns, ahead_ns=ahead))
         elif now - state.time_ns >= TICK_S * NS_PER_S:
             await self._context.propose(Noop(time_ns=now))
-        self._is_new = self._is_new and state.feature_level < CalendarStep.since
+        if state.feature_level >= CalendarStep.since:
+            self._is_new = False
         return INTERVAL_S

@@ -102,14 +102,13 @@ class AutopilotController(Controller):
         observed = self._observation()
         now_ns = self._context.clock.now_ns()
         since = self._autopilot.healthy_since_s
-        return [
-            server_health(
-                member,
-                observed.records.get(member.id),
-                now_ns - int((observed.now_s - since[member.id]) * NS_PER_S) if member.id in since else 0,
-            )
-            for member in observed.members
-        ]
+        healths = []
+        for member in observed.members:
+            healthy_since_ns = 0
+            if member.id in since:
+                healthy_since_ns = now_ns - int((observed.now_s - since[member.id]) * NS_PER_S)
+            healths.append(server_health(member, observed.records.get(member.id), healthy_since_ns))
+        return healths
 
     @property
     def failure_tolerance(self) -> int:

@@ -100,10 +100,16 @@ class Autopilot:
     def _remove(self, observed: Observation) -> Remove | None:
         if not observed.config.cleanup_dead_servers:
             return None
-        silent = sorted(observed.members, key=lambda member: (-(member.last_contact_s or 0), member.id))
-        return next((step for member in silent if (step := self._is_dead(member, observed))), None)
+        longest_silent_first = sorted(
+            observed.members, key=lambda member: (-(member.last_contact_s or 0), member.id)
+        )
+        for member in longest_silent_first:
+            if step := self._removal_of(member, observed):
+                return step
+        return None
 
-    def _is_dead(self, member: PeerStatus, observed: Observation) -> Remove | None:
+    def _removal_of(self, member: PeerStatus, observed: Observation) -> Remove | None:
+        """The step that removes a server, if it is dead or has left, and the others can do without it."""
         config = observed.config
         if member.id in observed.present:
             return None
@@ -114,13 +120,13 @@ class Autopilot:
         if not member.is_voter:
             return Remove(member.id, since) if is_long or has_left else None
         voters = [each for each in observed.members if each.is_voter]
-        left = len(voters) - 1
-        healthy = sum(each.id in self.healthy_since_s for each in voters if each.id != member.id)
-        if healthy < left // 2 + 1:
+        remaining = len(voters) - 1
+        healthy = sum(voter.id in self.healthy_since_s for voter in voters if voter.id != member.id)
+        if healthy < remaining // 2 + 1:
             return None
         if has_left:
             return Remove(member.id, "it has left the pool")
-        if left < max(VOTERS_MIN, config.min_quorum):
+        if remaining < max(VOTERS_MIN, config.min_quorum):
             return None
         is_replaced = len(voters) % 2 == 0 or config.min_quorum > 0
         if is_replaced and silence_ns >= config.replaced_server_threshold_ns:
@@ -154,4 +160,6 @@ def is_healthy(member: PeerStatus, observed: Observation) -> bool:
 def failure_tolerance(members: Sequence[PeerStatus], healthy: Mapping[str, float]) -> int:
     """How many more voters may fail before there is no leader."""
     voters = [member.id for member in members if member.is_voter]
-    return max(0, sum(id_ in healthy for id_ in voters) - (len(voters) // 2 + 1))
+    healthy_voters = sum(id_ in healthy for id_ in voters)
+    quorum = len(voters) // 2 + 1
+    return max(0, healthy_voters - quorum)

@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
@@ -36,16 +36,27 @@ _BATCH = 100
 _LOST_NS = 2 * MINUTE
 
 
+class _Group(NamedTuple):
+    scaler: Scaler
+    last_decision: Decision
+
+
+class _Report(NamedTuple):
+    #: by allocation.
+    loads: dict[str, AllocLoad]
+    expires_s: float
+
+
 class Autoscaler(Controller):
-    """Idle while no job has a target."""
+    """Scales the groups that have a target. Idle while there is none."""
 
     def __init__(self, context: ServerContext, routes: RouteController) -> None:
         super().__init__(context)
         self._routes = routes
-        #: by job and group: its scaler, and the last decision.
-        self._jobs: dict[tuple[str, str], dict[str, tuple[Scaler, Decision]]] = {}
-        #: by node: the loads of its allocations, and until when they count.
-        self._reports: dict[str, tuple[dict[str, AllocLoad], float]] = {}
+        #: by job and group name.
+        self._jobs: dict[tuple[str, str], dict[str, _Group]] = {}
+        #: by node.
+        self._reports: dict[str, _Report] = {}
 
     def reset(self) -> None:
         self._jobs = {job.key: {} for job in self._context.state.jobs() if job.has_targets and not job.stop}
@@ -66,39 +77,40 @@ class Autoscaler(Controller):
                 self._jobs.pop(before.key, None)
 
     def heard(self, node_id: str, loads: dict[str, AllocLoad]) -> float:
-        """Returns the seconds until the node's next report. One report may be lost."""
+        """Keep a node's report, long enough that the next may be lost. Returns the seconds until that is due."""
         interval_s = max(LOAD_INTERVAL_S, len(self._reports) / _REPORTS_PER_S)
-        self._reports[node_id] = loads, self._context.clock.mono_s() + 2.5 * interval_s
+        self._reports[node_id] = _Report(loads, self._context.clock.mono_s() + 2.5 * interval_s)
         return interval_s
 
     def status(self, job: Job, group: str) -> str:
         """The last decision in words; "" if there is none."""
-        found = self._jobs.get(job.key, {}).get(group)
-        return str(found[1]) if found else ""
+        known = self._jobs.get(job.key, {}).get(group)
+        return str(known.last_decision) if known else ""
 
     async def run(self) -> None:
-        """A fault here must not end the server."""
+        """Reconcile, and restart after a fault, which must not end the server."""
         await keep_running("autoscaling", super().run)
 
     async def reconcile(self) -> float | None:
+        """Decide the counts of all jobs, in batches, and propose those that change."""
         keys = list(self._jobs)
         budgets: dict[str, Budget] = {}
         for start in range(0, len(keys), _BATCH):
             now_s = self._context.clock.mono_s()
             traffic = self._traffic()
-            self._reports = {id_: each for id_, each in self._reports.items() if each[1] > now_s}
-            commands = [
-                each
-                for key in keys[start : start + _BATCH]
-                for each in self._decide(key, traffic, budgets, now_s)
-            ]
+            self._reports = {id_: report for id_, report in self._reports.items() if report.expires_s > now_s}
+            commands: list[JobScale] = []
+            for key in keys[start : start + _BATCH]:
+                commands += self._decide(key, traffic, budgets, now_s)
+            # the sleep lets other tasks run even if there is nothing to propose
             await asyncio.gather(asyncio.sleep(0), *map(self._propose, commands))
         return LOAD_INTERVAL_S if self._jobs else None
 
     def _traffic(self) -> Traffic:
+        """The request rates of the routes, summed over the ingress nodes."""
         from daemon.server.controllers.autoscaling.rules import Traffic
 
-        nodes = [each for each in self._routes.nodes() if self._may_have_requests(each[0])]
+        nodes = [(node, report) for node, report in self._routes.nodes() if self._may_have_requests(node)]
         rates = defaultdict[str, float](float)
         incomplete = "" if nodes else "no ingress node reports requests"
         for node, report in nodes:
@@ -116,34 +128,43 @@ class Autoscaler(Controller):
     def _decide(
         self, key: tuple[str, str], traffic: Traffic, budgets: dict[str, Budget], now_s: float
     ) -> Iterator[JobScale]:
+        """A command for each group of a job whose count changes, or is held for a new reason."""
         from daemon.server.controllers.autoscaling.rules import Scaler, facts_of, within_quota
 
         state = self._context.state
         known = self._jobs.get(key)
-        if known is None or (job := state.job(*key)) is None:
+        job = state.job(*key)
+        if known is None or job is None:
             return
         allocs = defaultdict(list)
         for alloc in state.allocs_by_job(*key, brief=True):
             # so a node can speak only for its own allocations
             report = self._reports.get(alloc.node_id)
-            allocs[alloc.task_group].append((alloc, report[0].get(alloc.id) if report else None))
+            load = report.loads.get(alloc.id) if report else None
+            allocs[alloc.task_group].append((alloc, load))
         for group in job.task_groups:
             if group.target is None:
                 continue
-            scaler = known[group.name][0] if group.name in known else Scaler()
+            scaler = known[group.name].scaler if group.name in known else Scaler()
             decision = scaler.decide(group, facts_of(state, job, group, allocs[group.name], traffic), now_s)
-            space = state.scopes.namespace(job.namespace) if decision.count > group.count else None
-            if space is not None and (limits := beyond_limits(state, job, space, is_stored=True)):
-                decision = replace(
-                    decision, count=group.count, held=f"its namespace no longer allows the job: {limits[0]}"
-                )
+            if decision.count > group.count and (refusal := self._namespace_refusal(job)):
+                decision = replace(decision, count=group.count, held=refusal)
             decision = within_quota(state, job, group, decision, budgets)
-            known[group.name] = scaler, decision
+            known[group.name] = _Group(scaler, decision)
             if decision.count != group.count or self._is_newly_held(job, group, decision):
                 yield self._command(job, group, decision)
 
+    def _namespace_refusal(self, job: Job) -> str:
+        """Why the job's namespace does not let it grow, or ""."""
+        state = self._context.state
+        namespace = state.scopes.namespace(job.namespace)
+        if namespace is None:
+            return ""
+        violations = beyond_limits(state, job, namespace, is_stored=True)
+        return f"its namespace no longer allows the job: {violations[0]}" if violations else ""
+
     def _is_newly_held(self, job: Job, group: TaskGroup, decision: Decision) -> bool:
-        """A group that cannot grow gets one event about it, which outlasts the load."""
+        """Whether the group cannot grow, and its last scaling event does not give that reason yet."""
         if decision.needed <= decision.count:
             return False
         row = self._context.state.scaling(*job.key)

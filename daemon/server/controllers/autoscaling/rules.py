@@ -78,14 +78,20 @@ class Decision(Struct, frozen=True):
         return "; ".join(parts)
 
 
+class _Recommendation(NamedTuple):
+    time_s: float
+    instances: int
+
+
 class Scaler:
     """The recent recommendations for one group in one version of its job."""
 
     def __init__(self) -> None:
-        #: (time, count), with falling counts: one that a later one has reached can never be the highest again.
-        self._recent: deque[tuple[float, int]] = deque()
+        #: with falling counts: one that a later one has reached can never be the highest again.
+        self._recent: deque[_Recommendation] = deque()
 
     def decide(self, group: TaskGroup, facts: Facts, now_s: float) -> Decision:
+        """The count that the load calls for, unless a limit, an obstacle or `down_after` holds it."""
         count = group.count
         limits = group.scaling
         target = group.target
@@ -96,26 +102,36 @@ class Scaler:
         held = ""
         if wanted != needed:
             held = f"the group has reached its {'max' if needed > wanted else 'min'}"
-        if reason := facts.cannot_change or (facts.cannot_grow if wanted > count else ""):
+        if facts.cannot_change:
             wanted = count
-            held = reason
+            held = facts.cannot_change
+        elif facts.cannot_grow and wanted > count:
+            wanted = count
+            held = facts.cannot_grow
         elif facts.incomplete and needed <= count:
             wanted = count
             held = facts.incomplete
-        recent = self._recent
         window_s = target.down_after_ns / NS_PER_S
-        # nothing is known about the time before the first decision, or about a pause of the leader
-        latest = wanted if recent and now_s - recent[-1][0] < window_s else max(wanted, count)
-        while recent and recent[-1][1] <= latest:
-            recent.pop()
-        recent.append((now_s, latest))
-        while now_s - recent[0][0] >= window_s:
-            recent.popleft()
-        if wanted < (highest := min(count, recent[0][1])):
-            left_s = math.ceil(recent[0][0] + window_s - now_s)
-            wanted = highest
+        peak = self._recommend(wanted, count, now_s, window_s)
+        floor = min(count, peak.instances)
+        if wanted < floor:
+            left_s = math.ceil(peak.time_s + window_s - now_s)
+            wanted = floor
             held = f"the load must stay low for another {left_s}s (down_after)"
         return Decision(wanted, needed, facts.metrics, held)
+
+    def _recommend(self, wanted: int, current: int, now_s: float, window_s: float) -> _Recommendation:
+        """Add a recommendation, and return the highest one in the sliding window."""
+        recent = self._recent
+        if not recent or now_s - recent[-1].time_s >= window_s:
+            # nothing is known about the time before the first decision, or about a pause of the leader
+            wanted = max(wanted, current)
+        while recent and recent[-1].instances <= wanted:
+            recent.pop()
+        recent.append(_Recommendation(now_s, wanted))
+        while now_s - recent[0].time_s >= window_s:
+            recent.popleft()
+        return recent[0]
 
 
 def within_quota(
@@ -142,7 +158,10 @@ def within_quota(
 
 
 def _instance_charge(state: State, job: Job, group: TaskGroup, live: Sequence[Allocation]) -> Amounts:
-    """Only an allocation shows what cores and devices count. During a deployment, the old version grows."""
+    """What one more instance counts in a quota.
+
+    Only an allocation shows what cores and devices count. During a deployment, the old version grows.
+    """
     if not live:
         return charge_of(group_resources(group, state.scopes.config_for(job.node_pool)))
     oldest = min(live, key=lambda each: each.job_version)
@@ -163,24 +182,26 @@ def facts_of(
     allocs: Sequence[tuple[Allocation, AllocLoad | None]],
     traffic: Traffic,
 ) -> Facts:
-    """`allocs`: all of the group, each with the load that its node has reported recently."""
+    """Collect a group's metrics, and the reasons not to trust or follow them.
+
+    `allocs`: all of the group, each with the load that its node has reported recently.
+    """
     target = group.target
     assert target is not None
     live = [load for alloc, load in allocs if not alloc.terminal and not alloc.is_canary]
     loads = [each for each in live if each is not None]
     metrics = _usage(target, loads)
     blocked = _blocked(state, job, group) if len(live) < group.count else ""
-    # an instance that was never placed has no load, but that of a lost or failed one is unknown
-    expected = (
-        len(live) + _vacated(group, [each for each, _ in allocs]) if blocked else max(group.count, len(live))
-    )
-    missing = expected - min([len(loads), *(each.instances for each in metrics)])
-    incomplete = (
-        f"{missing} of {expected} instances are starting or have no recent metrics" if missing else ""
-    )
-    if state.services.failing(job.key) and any(
-        each.status == Health.FAILING for alloc, _ in allocs for each in state.services.of_alloc(alloc.id)
-    ):
+    if blocked:
+        # an instance that was never placed has no load, but that of a lost or failed one is unknown
+        expected = len(live) + _vacated(group, [alloc for alloc, _ in allocs])
+    else:
+        expected = max(group.count, len(live))
+    measured = min([len(loads), *(metric.instances for metric in metrics)])
+    incomplete = ""
+    if measured != expected:
+        incomplete = f"{expected - measured} of {expected} instances are starting or have no recent metrics"
+    if state.services.failing(job.key) and any(_fails_checks(state, alloc) for alloc, _ in allocs):
         # the load may be low only because requests are failing
         incomplete = "an instance is failing its checks"
     if target.requests:
@@ -191,39 +212,51 @@ def facts_of(
         incomplete = incomplete or traffic.incomplete
     metrics = [each for each in metrics if each.instances]
     incomplete = _unfinished_deployment(state, job) or incomplete
-    return Facts(metrics, incomplete or ("" if metrics else blocked), blocked, _frozen(state, job, group))
+    if not incomplete and not metrics:
+        incomplete = blocked
+    return Facts(metrics, incomplete, cannot_grow=blocked, cannot_change=_frozen(state, job, group))
+
+
+def _fails_checks(state: State, alloc: Allocation) -> bool:
+    return any(service.status == Health.FAILING for service in state.services.of_alloc(alloc.id))
 
 
 def _usage(target: ScalingTarget, loads: Sequence[AllocLoad]) -> list[Metric]:
+    """The metrics for CPU and memory, in percent. Loads are in thousandths, and negative if unknown."""
     metrics = []
     for name, percent in (("cpu", target.cpu), ("memory", target.memory)):
         if percent:
-            known = [value for each in loads if (value := getattr(each, name)) >= 0]
+            values = [getattr(load, name) for load in loads]
+            known = [value for value in values if value >= 0]
             metrics.append(Metric(name, percent, sum(known) / 10, len(known)))
     return metrics
 
 
 def _vacated(group: TaskGroup, allocs: Sequence[Allocation]) -> int:
+    """How many of the group's instances were lost or have failed, and have no replacement."""
     gone = {
-        each.index
-        for each in allocs
-        if each.client_status in (ClientStatus.LOST, ClientStatus.FAILED) and not each.next_allocation
+        alloc.index
+        for alloc in allocs
+        if alloc.client_status in (ClientStatus.LOST, ClientStatus.FAILED) and not alloc.next_allocation
     }
-    return sum(index < group.count for index in gone - {each.index for each in allocs if not each.terminal})
+    live = {alloc.index for alloc in allocs if not alloc.terminal}
+    return sum(index < group.count for index in gone - live)
 
 
 def _blocked(state: State, job: Job, group: TaskGroup) -> str:
-    for each in state.evals_by_job(*job.key):
-        if each.status == EvalStatus.BLOCKED and (failed := each.failed_tg_allocs.get(group.name)):
-            return (
-                "the namespace's quota is exhausted"
-                if failed.quota_exhausted
-                else "no node has room for another instance"
-            )
+    """Why the scheduler cannot place another instance, or ""."""
+    for evaluation in state.evals_by_job(*job.key):
+        if evaluation.status != EvalStatus.BLOCKED:
+            continue
+        if failure := evaluation.failed_tg_allocs.get(group.name):
+            if failure.quota_exhausted:
+                return "the namespace's quota is exhausted"
+            return "no node has room for another instance"
     return ""
 
 
 def _frozen(state: State, job: Job, group: TaskGroup) -> str:
+    """Why the group's count may not change at all, or ""."""
     if group.scaling is not None and not group.scaling.enabled:
         return "its scaling block has enabled = false"
     if reason := _unfinished_deployment(state, job):

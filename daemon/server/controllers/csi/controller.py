@@ -108,8 +108,10 @@ class CSIController(Controller):
             except BaseException:
                 self._due.add(key)
                 raise
-        times = [each for each in self._waiting.values() if each is not None]
-        return max(0.001, (min(times) - now_ns()) / NS_PER_S) if times and state.volumes.csi else None
+        times = [at_ns for at_ns in self._waiting.values() if at_ns is not None]
+        if not times or not state.volumes.csi:
+            return None
+        return max(0.001, (min(times) - now_ns()) / NS_PER_S)
 
     def _advance(self, records: VolumeRecords) -> VolumeRecords:
         state = self._context.state
@@ -146,6 +148,7 @@ class CSIController(Controller):
             return (await context.propose(self._command(before, after))).index
 
     def _command(self, before: VolumeRecords, after: VolumeRecords | None) -> CSIUpdate:
+        """The command that stores the difference between the records; without `after`, it removes the volume."""
         old = before.attachments
         now_ns = self._context.clock.now_ns()
         if after is None:
@@ -153,12 +156,9 @@ class CSIController(Controller):
         volume = after.volume
         rows = after.attachments
         is_new = not volume.modify_index
-        makes_room = volume.state == READY and (
-            is_new
-            or (volume.state, volume.access_modes) != (before.volume.state, before.volume.access_modes)
-            or len(rows) < len(old)
-            or _living(after) < _living(before)
-        )
+        has_changed = (volume.state, volume.access_modes) != (before.volume.state, before.volume.access_modes)
+        has_fewer_users = len(rows) < len(old) or _live_claims(after) < _live_claims(before)
+        makes_room = volume.state == READY and (is_new or has_changed or has_fewer_users)
         return CSIUpdate(
             time_ns=now_ns,
             volume=volume,
@@ -171,7 +171,7 @@ class CSIController(Controller):
         )
 
     def _for_system_jobs(self, volume: CSIVolume) -> tuple[Evaluation, ...]:
-        """System jobs have no blocked evaluation that waits for a volume."""
+        """Evaluations of the system jobs that request the volume: they have no blocked one that waits for it."""
         return tuple(
             self._context.evaluation(job, Trigger.QUEUED_ALLOCS)
             for job in self._context.state.system_jobs()
@@ -181,5 +181,5 @@ class CSIController(Controller):
         )
 
 
-def _living(records: VolumeRecords) -> int:
-    return sum(not each.is_over for row in records.attachments.values() for each in row.claims)
+def _live_claims(records: VolumeRecords) -> int:
+    return sum(not claim.is_over for row in records.attachments.values() for claim in row.claims)

@@ -27,8 +27,10 @@ def denied_host_volumes(job: Job, rights: Rights) -> tuple[str, ...]:
 
 def volume_warnings(state: State, job: Job) -> list[str]:
     """Which volumes of type `csi` are served by host volumes. Pure."""
-    found = []
-    for group in (each for each in job.task_groups if each.csi_requests):
+    warnings = []
+    for group in job.task_groups:
+        if not group.csi_requests:
+            continue
         absent = {id_ for id_ in sources_of(group) if state.volumes.csi.get((job.namespace, id_)) is None}
         if not absent:
             continue
@@ -46,20 +48,20 @@ def volume_warnings(state: State, job: Job) -> list[str]:
                 if len(nodes[name]) == 1
                 else f"{len(nodes[name])} nodes have one, and data does not move between them"
             )
-            found.append(
+            warnings.append(
                 f'group "{group.name}": there is no CSI volume "{name}", so the host volume of that name is used; '
                 f"{where}"
             )
-    return found
+    return warnings
 
 
 def record_denied_volumes(submission: Submission) -> Job:
-    """A step of admission."""
+    """A step of admission: note in the job which host volumes may not stand in for its CSI volumes."""
     return replace(
         submission.job, denied_host_volumes=denied_host_volumes(submission.job, submission.call.rights)
     )
 
 
 def warn_of_host_volumes(submission: Submission) -> list[str]:
-    """A step of admission."""
+    """A step of admission: warn where a host volume stands in for a CSI volume."""
     return volume_warnings(submission.state, submission.job)

@@ -37,11 +37,11 @@ def _retry_at_ns(failures: int, now_ns: int) -> int:
 def called(
     records: VolumeRecords, call: ControllerCall, result: CallResult, now_ns: int
 ) -> VolumeRecords | None:
-    """A node has made a controller call."""
+    """Apply the result of a controller call that a node has made."""
     volume, rows, assigned = records
     if call != assigned:
         return records
-    # from a detach, this code does not say that the node is cut off; only an operator can
+    # from a detach, NOT_FOUND does not say that the node is cut off; only an operator can
     is_forced = call.action == "detach" and rows[call.target_node_id].is_forced
     if result.code == "NOT_FOUND" and (call.action == "delete" or is_forced):
         result = CallResult()
@@ -89,8 +89,9 @@ def _attached_or_detached(row: CSIAttachment, result: CallResult, error: str, no
 def unmounted(records: VolumeRecords, node_id: str, report: UnmountReport) -> VolumeRecords:
     """A node has unmounted the volume for some allocations or for all, or has failed to."""
     row = records.attachments.get(node_id)
-    is_mounted = row is not None and row.state in (AttachmentState.ATTACHED, AttachmentState.UNMOUNTING)
-    if row is None or not is_mounted or row.attach_index != report.attach_index:
+    if row is None or row.attach_index != report.attach_index:
+        return records
+    if row.state not in (AttachmentState.ATTACHED, AttachmentState.UNMOUNTING):
         return records
     claims = tuple(each for each in row.claims if not (each.is_over and each.alloc_id in report.released))
     row = replace(row, claims=claims, error=report.error)
@@ -152,13 +153,15 @@ def changed(records: VolumeRecords, wanted: CSIVolume) -> VolumeRecords:
         return VolumeRecords(replace(wanted, modify_index=stored.modify_index), {})
     if stored.state == DELETING:
         raise Conflict(f'volume "{stored.id}" is being deleted')
-    for name in (*_FIXED, "external_id" if wanted.external_id else "name"):
+    identifier = "external_id" if wanted.external_id else "name"
+    for name in (*_FIXED, identifier):
         if getattr(stored, name) != getattr(wanted, name):
             key = "topology_request" if name.endswith("topologies") else name
             raise InvalidInput(
                 f'{key} of volume "{stored.id}" cannot change; create a volume with another id'
             )
-    least, most = wanted.requested_capacity_min_bytes, wanted.requested_capacity_max_bytes
+    least = wanted.requested_capacity_min_bytes
+    most = wanted.requested_capacity_max_bytes
     if stored.capacity_bytes and (least > stored.capacity_bytes or 0 < most < stored.capacity_bytes):
         raise InvalidInput(
             f'volume "{stored.id}" has {stored.capacity_bytes} bytes, and encamp cannot resize it'

@@ -45,9 +45,11 @@ def advance(state: State, records: VolumeRecords, controllers: Controllers, now_
     """The records after all steps that are possible now."""
     volume = records.volume
     call = records.call
-    if call is not None and ((node := state.node(call.node_id)) is None or node.status != NodeStatus.READY):
-        volume = replace(volume, retry_at_ns=now_ns + TAKEOVER_NS)
-        call = None
+    if call is not None:
+        caller = state.node(call.node_id)
+        if caller is None or caller.status != NodeStatus.READY:
+            volume = replace(volume, retry_at_ns=now_ns + TAKEOVER_NS)
+            call = None
     rows = {}
     for node_id, before in records.attachments.items():
         is_called = call is not None and call.target_node_id == node_id
@@ -56,9 +58,9 @@ def advance(state: State, records: VolumeRecords, controllers: Controllers, now_
             rows[node_id] = row
     _grant(state, volume, rows)
     records = VolumeRecords(volume, rows, call)
-    if state.volumes.writer.is_rehearsal:
+    if call is not None or state.volumes.writer.is_rehearsal:
         return records
-    return records if call is not None else _with_call(state, records, controllers, now_ns)
+    return _with_call(state, records, controllers, now_ns)
 
 
 def next_due_ns(state: State, records: VolumeRecords, now_ns: int) -> int | None:
@@ -71,8 +73,11 @@ def next_due_ns(state: State, records: VolumeRecords, now_ns: int) -> int | None
 
 def is_settled(records: VolumeRecords) -> bool:
     """True when only a change of its own records, allocations or nodes can lead to another step."""
-    return records.volume.state not in (PENDING, DELETING) and all(
-        row.state == AttachmentState.ATTACHED and all(each.state == ClaimState.GRANTED for each in row.claims)
+    if records.volume.state in (PENDING, DELETING):
+        return False
+    return all(
+        row.state == AttachmentState.ATTACHED
+        and all(claim.state == ClaimState.GRANTED for claim in row.claims)
         for row in records.attachments.values()
     )
 
@@ -115,6 +120,7 @@ def _with_ends(state: State, row: CSIAttachment, now_ns: int) -> CSIAttachment:
 
 
 def _released(state: State, row: CSIAttachment, now_ns: int, *, is_called: bool) -> CSIAttachment:
+    """Take an unused attachment as far towards its end as is safe. `is_called`: a call for it is under way."""
     node = state.node(row.node_id)
     is_silent = row.is_forced or node is None or node.lost
     if is_silent:
@@ -133,19 +139,17 @@ def _released(state: State, row: CSIAttachment, now_ns: int, *, is_called: bool)
             row = entering(row, AttachmentState.DETACHING)
         else:
             row = replace(row, waits_for=_unmounting(state, row, is_silent=is_silent))
-    return closed(row) if row.state == AttachmentState.DETACHING and not row.uses_controller else row
+    if row.state == AttachmentState.DETACHING and not row.uses_controller:
+        return closed(row)
+    return row
 
 
 def _may_harm(state: State, row: CSIAttachment, claim: CSIClaim, now_ns: int) -> bool:
     """Whether a claim on a silent node must stay."""
     if not claim.is_over:
         return True
-    if (
-        row.is_forced
-        or claim.state == ClaimState.ENDED
-        or claim.read_only
-        or claim.access_mode == MULTI_WRITER
-    ):
+    is_exclusive_writer = not claim.read_only and claim.access_mode != MULTI_WRITER
+    if row.is_forced or claim.state == ClaimState.ENDED or not is_exclusive_writer:
         return False
     stopped_at_ns = _stopped_at_ns(state, row, claim)
     return stopped_at_ns is None or now_ns < stopped_at_ns
@@ -160,6 +164,7 @@ def _stopped_at_ns(state: State, row: CSIAttachment, claim: CSIClaim) -> int | N
 
 
 def _unmounting(state: State, row: CSIAttachment, *, is_silent: bool) -> str:
+    """What an attachment that is being unmounted waits for, in words."""
     name = _name(state, row.node_id)
     force = f"`encamp volume detach {row.volume_id} {row.node_id[:8]}`"
     if is_silent:
@@ -196,7 +201,8 @@ def _grant(state: State, volume: CSIVolume, rows: dict[str, CSIAttachment]) -> N
             row = replace(row, claims=(*row.claims[:at], after, *row.claims[at + 1 :]))
             if not why:
                 holders[claim.access_mode, claim.read_only] = node_id, after
-                row = _begun(state, volume, row, claim) if row.state == AttachmentState.WAITING else row
+                if row.state == AttachmentState.WAITING:
+                    row = _begun(state, volume, row, claim)
             rows[node_id] = row
 
 
@@ -207,6 +213,7 @@ def _obstacle(
     claim: CSIClaim,
     holders: list[tuple[str, CSIClaim]],
 ) -> str:
+    """What a claim of `row` must wait for, in words, or "". `holders`: granted claims with the ids of their nodes."""
     node = state.node(row.node_id)
     if node is None or node.lost:
         return "its node to return"
@@ -228,12 +235,15 @@ def _obstacle(
 
 
 def _release(state: State, row: CSIAttachment) -> str:
+    """What the release of an attachment waits for, in words."""
     what = row.waits_for or f"its release on node {_name(state, row.node_id)}"
     return f"{what} ({row.error})" if row.error else what
 
 
 def _begun(state: State, volume: CSIVolume, row: CSIAttachment, claim: CSIClaim) -> CSIAttachment:
+    """An attachment after the grant of its first claim."""
     plugin = plugin_on(state.node(row.node_id), row.plugin_id)
+    reported_id = plugin.node_id if plugin is not None else ""
     return replace(
         row,
         state=AttachmentState.ATTACHING if volume.is_attachable else AttachmentState.ATTACHED,
@@ -241,28 +251,39 @@ def _begun(state: State, volume: CSIVolume, row: CSIAttachment, claim: CSIClaim)
         access_mode=claim.access_mode,
         mount_options=claim.mount_options,
         uses_controller=volume.is_attachable,
-        plugin_node_id=(plugin and plugin.node_id) or row.plugin_node_id,
+        plugin_node_id=reported_id or row.plugin_node_id,
     )
 
 
 # controller calls
 
 
+def _volume_action(volume: CSIVolume) -> str | None:
+    """The controller call that the volume itself needs, apart from its attachments."""
+    if volume.state == PENDING:
+        return "validate" if volume.external_id else "create"
+    if volume.state == DELETING:
+        return "delete"
+    return None
+
+
 def _with_call(state: State, records: VolumeRecords, controllers: Controllers, now_ns: int) -> VolumeRecords:
     """Assign the most urgent call to a controller. Detaching comes first, because others may wait for it."""
     volume, rows, _ = records
-    needed = [(action, row) for at, action in _ACTIONS.items() for row in rows.values() if row.state == at]
-    own = {PENDING: "validate" if volume.external_id else "create", DELETING: "delete"}.get(volume.state)
-    if not needed and not own:
+    needed = []
+    for row_state, action in _ACTIONS.items():
+        needed += [(action, row) for row in rows.values() if row.state == row_state]
+    volume_action = _volume_action(volume)
+    if not needed and not volume_action:
         return records
     nodes = controllers()
     missing = "" if nodes else f'a healthy controller of the plugin "{volume.plugin_id}"'
     rows = rows | {row.node_id: replace(row, waits_for=missing) for _, row in needed}
-    if own and missing:
+    if volume_action and missing:
         volume = replace(volume, state_description=f"it waits for {missing}")
     due = [(action, row.node_id) for action, row in needed if row.retry_at_ns <= now_ns]
-    if own:
-        due.append((own, ""))
+    if volume_action:
+        due.append((volume_action, ""))
     if not due or missing or now_ns < volume.retry_at_ns:
         return VolumeRecords(volume, rows)
     action, target = due[0]

@@ -14,6 +14,7 @@ import asyncio
 import heapq
 import logging
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment, DeploymentChange
@@ -58,6 +59,14 @@ EVAL_DELAY_S = 0.2
 EVAL_GAP_S = 1.0
 
 
+class _Progress(NamedTuple):
+    """Newly healthy allocations that wait for an evaluation."""
+
+    log_index: int
+    #: when it is evaluated, in monotonic time.
+    due_s: float
+
+
 class DeploymentController(Controller):
     """Fails and promotes deployments, and asks for their evaluations."""
 
@@ -71,8 +80,8 @@ class DeploymentController(Controller):
         self._inherited: set[str] = set()
         #: deployment -> its modify_index when its allocations gave no reason to act.
         self._seen: dict[str, int] = {}
-        #: deployment -> (log index of the progress, monotonic time at which it is evaluated).
-        self._progress: dict[str, tuple[int, float]] = {}
+        #: by deployment.
+        self._progress: dict[str, _Progress] = {}
         self._evaluated_at: dict[str, float] = {}
         #: (deadline, deployment), one for each that has a deadline; by then the deadline may have moved.
         self._deadlines: list[tuple[int, str]] = []
@@ -116,21 +125,24 @@ class DeploymentController(Controller):
         state = self._context.state
         key = (row.namespace, row.job_id)
         failed = ClientStatus.FAILED
-        progress = 0
+        progress_index = 0
         for status, health, task_states, index in state.alloc_reports(key):
             if health is not None and health.healthy:
-                progress = max(progress, index)
+                progress_index = max(progress_index, index)
             elif mentions_restart(task_states):
                 self._failed.add(row.id)
             if status is failed:
                 self._failed.add(row.id)
-        if _healthy(row) and not any(
+        if not _healthy(row):
+            return
+        was_evaluated = any(
             each.triggered_by == Trigger.DEPLOYMENT_WATCHER
             and each.deployment_id == row.id
             and each.status == EvalStatus.COMPLETE
-            and each.create_index > (progress or row.modify_index)
+            and each.create_index > (progress_index or row.modify_index)
             for each in state.evals_by_job(*key)
-        ):
+        )
+        if not was_evaluated:
             self._note_progress(row.id, row.modify_index)
 
     def _watch_deadline(self, row: Deployment) -> None:
@@ -154,6 +166,7 @@ class DeploymentController(Controller):
                 self._watch_deadline(row)
 
     def _with_handovers(self, row: Deployment) -> Deployment:
+        """An overdue deployment with later deadlines for the groups that wait to hand over their routes."""
         if len(row.task_groups) == 1:
             return row
         state = self._context.state
@@ -164,11 +177,14 @@ class DeploymentController(Controller):
         return with_successors_deadlines(row, stable, job)
 
     def _note_progress(self, deployment_id: str, index: int) -> None:
+        """Schedule an evaluation for newly healthy allocations. One that is scheduled keeps its time."""
         now = self._context.clock.mono_s()
-        known = self._progress.get(deployment_id)
-        last = self._evaluated_at.get(deployment_id, now - EVAL_GAP_S)
-        at = known[1] if known is not None else max(now + EVAL_DELAY_S, last + EVAL_GAP_S)
-        self._progress[deployment_id] = (index, at)
+        if deployment_id in self._progress:
+            due_s = self._progress[deployment_id].due_s
+        else:
+            last = self._evaluated_at.get(deployment_id, now - EVAL_GAP_S)
+            due_s = max(now + EVAL_DELAY_S, last + EVAL_GAP_S)
+        self._progress[deployment_id] = _Progress(index, due_s)
         self.wake()
 
     def _check_soon(self, deployment_id: str) -> None:
@@ -200,13 +216,13 @@ class DeploymentController(Controller):
         self._soon.clear()
         await self._check(rows)
         await self._evaluate_progress()
-        due = min([self._next_tick_s, *(at for _, at in self._progress.values())])
+        due = min([self._next_tick_s, *(progress.due_s for progress in self._progress.values())])
         return max(0.01, due - mono_s())
 
     async def _check(self, rows: list[Deployment]) -> None:
-        """Judge each of them. All replacements go into one entry."""
-        again: dict[str, DesiredTransition] = {}
-        asking: list[str] = []
+        """Judge these deployments, and propose the effects. All replacements go into one entry."""
+        transitions: dict[str, DesiredTransition] = {}
+        replacing: list[str] = []
         evaluations: list[Evaluation] = []
         for count, row in enumerate(rows, 1):
             if count % AT_ONCE == 0:
@@ -230,25 +246,27 @@ class DeploymentController(Controller):
                         [current.id],
                     )
                 case Replace(alloc_ids):
-                    asking.append(current.id)
-                    again.update(dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)))
-                    evaluations.extend(filter(None, (self._context.deployment_evaluation(current),)))
+                    replacing.append(current.id)
+                    transitions.update(dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)))
+                    if evaluation := self._context.deployment_evaluation(current):
+                        evaluations.append(evaluation)
                 case None:
                     pass
-        if again:
+        if transitions:
             command = AllocTransition(
-                time_ns=self._context.clock.now_ns(), transitions=again, evaluations=tuple(evaluations)
+                time_ns=self._context.clock.now_ns(), transitions=transitions, evaluations=tuple(evaluations)
             )
-            await self._propose(f"{len(again)} allocations", command, asking)
+            await self._propose(f"{len(transitions)} allocations", command, replacing)
 
     def _judge(self, row: Deployment) -> Fail | Promote | Replace | None:
+        """Ask the rules about a deployment. Its allocations are read only if they can matter."""
         state = self._context.state
         allocs = []
-        seen = self._seen.get(row.id) == row.modify_index and row.id not in self._failed
-        # at the deadline they say why there was no progress
+        is_unchanged = self._seen.get(row.id) == row.modify_index
         is_late = row.status == DeploymentStatus.RUNNING and is_due(row, self._context.clock.now_ns())
-        is_late = is_late and any(group.unhealthy_allocs for group in row.task_groups.values())
-        if row.id in self._failed or is_late or (needs_allocs(row) and not seen):
+        # at the deadline, the unhealthy allocations say why there was no progress
+        needs_cause = is_late and any(group.unhealthy_allocs for group in row.task_groups.values())
+        if row.id in self._failed or needs_cause or (needs_allocs(row) and not is_unchanged):
             mine = state.allocs_by_job(row.namespace, row.job_id)
             allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
         job = state.job_version(row.namespace, row.job_id, row.job_version)
@@ -287,15 +305,15 @@ class DeploymentController(Controller):
             evaluations.append(evaluation)
         if not evaluations:
             return
-        if not await self._propose(
-            f"{len(evaluations)} evaluations",
-            EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=tuple(evaluations)),
-        ):
-            self._progress.update({id_: (index, now + EVAL_GAP_S) for id_, index in due})
+        command = EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=tuple(evaluations))
+        if not await self._propose(f"{len(evaluations)} evaluations", command):
+            self._progress.update({id_: _Progress(index, now + EVAL_GAP_S) for id_, index in due})
             return
         for deployment_id, index in due:
-            if self._progress.get(deployment_id, (index, 0.0))[0] == index:
-                self._progress.pop(deployment_id, None)
+            # progress that was made during the proposal needs another evaluation
+            progress = self._progress.get(deployment_id)
+            if progress is not None and progress.log_index == index:
+                del self._progress[deployment_id]
             self._evaluated_at[deployment_id] = now
 
     def _is_asked_for(self, row: Deployment, index: int, now_ns: int) -> bool:

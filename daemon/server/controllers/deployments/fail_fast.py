@@ -26,17 +26,20 @@ def fail_fast_reason(
             f"task {name!r} of allocation {alloc.id[:8]} has used up its restarts: {_last_cause(alloc, name)}"
         )
     ends = _ends(alloc)
-    row, before = 1, others.get(alloc.previous_allocation)
-    while ends and before is not None and _ends(before) == ends:
-        row, before = row + 1, others.get(before.previous_allocation)
-    if row < (SAME_BEFORE_REVERT if reverts else SAME):
+    streak = 1
+    previous = others.get(alloc.previous_allocation)
+    while ends and previous is not None and _ends(previous) == ends:
+        streak += 1
+        previous = others.get(previous.previous_allocation)
+    limit = SAME_BEFORE_REVERT if reverts else SAME
+    if streak < limit:
         return ""
     name = min(ends)
-    return f"{row} allocations in a row failed in the same way: task {name!r}: {_last_cause(alloc, name)}"
+    return f"{streak} allocations in a row failed in the same way: task {name!r}: {_last_cause(alloc, name)}"
 
 
 def _used_up(alloc: Allocation, group: TaskGroup | None) -> str:
-    """Name of a task that has; with the restart mode `delay`, a task counts as soon as it has to wait."""
+    """The name of a task that has used up its restarts, or "". In the mode `delay`, one that has to wait counts."""
     for name, state in sorted(alloc.task_states.items()):
         if state.restarts and (state.failed or state.policy_restarts > _failures_needed(name, group)):
             return name
@@ -44,9 +47,14 @@ def _used_up(alloc: Allocation, group: TaskGroup | None) -> str:
 
 
 def _failures_needed(name: str, group: TaskGroup | None) -> float:
-    task = next((each for each in group.tasks if each.name == name), None) if group is not None else None
-    policy = (task.restart_policy if task is not None else None) or (group.restart_policy if group else None)
-    return policy.attempts if policy is not None and policy.mode == "delay" else float("inf")
+    """The restarts after which a task has to wait; infinite unless its restart mode is `delay`."""
+    if group is None:
+        return float("inf")
+    task_policy = next((task.restart_policy for task in group.tasks if task.name == name), None)
+    policy = task_policy or group.restart_policy
+    if policy is None or policy.mode != "delay":
+        return float("inf")
+    return policy.attempts
 
 
 def _ends(alloc: Allocation) -> dict[str, tuple[str, int, int]]:

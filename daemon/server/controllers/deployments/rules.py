@@ -55,9 +55,7 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
     if not row.active:
         return None
     mine = list(allocs)
-    failed = _lost_for_good(row, job, mine)
-    if failed is None:
-        failed = _fails_fast(row, job, mine) or _too_late(row, mine, now_ns)
+    failed = _lost_for_good(row, job, mine) or _fails_fast(row, job, mine) or _too_late(row, mine, now_ns)
     if failed is not None:
         return failed
     again = tuple(alloc.id for alloc in mine if _may_come_again(alloc))
@@ -83,18 +81,23 @@ def may_act(row: Deployment, now_ns: int) -> bool:
 
 def next_deadline_ns(row: Deployment) -> int:
     """The first progress deadline; 0: there is none."""
+    groups = row.task_groups.values()
     return min(
-        (by for group in row.task_groups.values() if (by := group.require_progress_by_ns) > 0), default=0
+        (group.require_progress_by_ns for group in groups if group.require_progress_by_ns > 0), default=0
     )
 
 
 def with_successors_deadlines(row: Deployment, old: Job, new: Job) -> Deployment:
-    """A group waits for those that take over its routes, so their progress counts as its own."""
-    groups = {}
+    """Extend each group's progress deadline to those of the groups that take over its routes: it waits for them."""
+    groups = dict(row.task_groups)
     for name, group in row.task_groups.items():
-        successors = (row.task_groups.get(successor.name) for successor in successor_groups(old, name, new))
-        by_ns = max(each.require_progress_by_ns for each in (group, *filter(None, successors)))
-        groups[name] = replace(group, require_progress_by_ns=by_ns) if group.require_progress_by_ns else group
+        by_ns = group.require_progress_by_ns
+        if not by_ns:
+            continue
+        for successor in successor_groups(old, name, new):
+            if successor.name in row.task_groups:
+                by_ns = max(by_ns, row.task_groups[successor.name].require_progress_by_ns)
+        groups[name] = replace(group, require_progress_by_ns=by_ns)
     return replace(row, task_groups=groups)
 
 
@@ -111,6 +114,7 @@ def _in_trouble(alloc: Allocation) -> bool:
 
 
 def _may_come_again(alloc: Allocation) -> bool:
+    """Whether it needs a replacement that has not been asked for yet."""
     asked = alloc.desired_transition
     return _in_trouble(alloc) and not (asked.reschedule or asked.force_reschedule)
 
@@ -126,8 +130,8 @@ def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -
             return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
         if alloc.desired_transition.reschedule:
             continue
-        found = job.group(alloc.task_group) if job is not None else None
-        policy = found.reschedule_policy if found is not None else None
+        spec = job.group(alloc.task_group) if job is not None else None
+        policy = spec.reschedule_policy if spec is not None else None
         if policy is None or due_at_ns(alloc, policy) is None:
             return Fail(f"{what}, and its reschedule policy allows no further replacement", group.auto_revert)
     return None
@@ -147,17 +151,18 @@ def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> F
 
 
 def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
-    """The first progress deadline that has passed."""
+    """The failure for the first progress deadline that has passed, if any."""
     if row.status != DeploymentStatus.RUNNING:
         return None
-    late = [
-        (group.require_progress_by_ns, name, group)
+    late = {
+        name: group
         for name, group in row.task_groups.items()
         if 0 < group.require_progress_by_ns <= now_ns and _owes_progress(group)
-    ]
+    }
     if not late:
         return None
-    _, name, group = min(late, key=lambda each: each[:2])
+    name = min(late, key=lambda name: (late[name].require_progress_by_ns, name))
+    group = late[name]
     seconds = group.progress_deadline_ns / NS_PER_S
     if group.desired_canaries and not group.promoted:
         missing = f"{group.healthy_allocs} of {group.desired_canaries} canaries are healthy"
@@ -165,7 +170,7 @@ def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | 
         missing = f"{group.healthy_allocs} of {group.desired_total} allocations are healthy"
     words = f"group {name!r}: no progress within its progress_deadline of {seconds:g} s, {missing}"
     words += why_unhealthy(alloc for alloc in allocs if alloc.task_group == name)
-    return Fail(words, any(group.auto_revert for _, _, group in late))
+    return Fail(words, any(group.auto_revert for group in late.values()))
 
 
 def _owes_progress(group: GroupDeployment) -> bool:

@@ -37,7 +37,7 @@ class _WaitingJob:
 
 
 class BudgetController(Controller):
-    """Idle while no job waits."""
+    """Evaluates the jobs that wait for their disruption budget. Idle while there is none."""
 
     log = logging.getLogger("encamp.disruptions")
     failure = "evaluating the jobs that wait for their disruption budget failed and will be retried"
@@ -49,7 +49,7 @@ class BudgetController(Controller):
         self._jobs: dict[JobKey, _WaitingJob] = {}
 
     def reset(self) -> None:
-        """A job that no longer waits costs one needless evaluation."""
+        """Find the waiting jobs by their evaluations. One that no longer waits costs one needless evaluation."""
         self._jobs = {
             (evaluation.namespace, evaluation.job_id): _WaitingJob(evaluation)
             for evaluation in self._context.state.evals()
@@ -83,6 +83,7 @@ class BudgetController(Controller):
                 self._observe_evaluation(before, after)
 
     def _observe_evaluation(self, before: Evaluation, after: Evaluation | None) -> None:
+        """Note whether a job waits, according to an evaluation that has just run."""
         key = (before.namespace, before.job_id)
         waiting = self._jobs.get(key)
         if after is None:
@@ -100,6 +101,7 @@ class BudgetController(Controller):
             self._jobs.pop(key, None)
 
     async def reconcile(self) -> float | None:
+        """Evaluate the waiting jobs whose availability has changed, or that were last evaluated long ago."""
         context = self._context
         now_ns = context.clock.now_ns()
         due = []
@@ -123,6 +125,7 @@ class BudgetController(Controller):
         return _POLL_S if self._jobs else None
 
     def _availability(self, job: Job, evaluation: Evaluation, now_ns: int) -> list[GroupAvailability]:
+        """The availability of all groups on which the evaluation's waits depend."""
         waits = evaluation.budget_waits
         is_handover = Disruption.HANDOVER in waits.values()
         return [

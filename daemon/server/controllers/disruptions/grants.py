@@ -22,7 +22,7 @@ from daemon.state.commands import DisruptionGrant
 
 
 class Grants:
-    """One per leader."""
+    """Grants stops against the disruption budget. One per leader."""
 
     def __init__(self, context: ServerContext, waits: Waits) -> None:
         self._context = context
@@ -31,6 +31,7 @@ class Grants:
         self._unstored: dict[str, Grant] = {}
 
     def restart_budget(self, job: Job, group: TaskGroup) -> Budget:
+        """A group's budget for restarts, which also counts the grants that are only in memory."""
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         budget = Budget(group_availability(state, job, group, Purpose.RESTART, now_ns))

@@ -30,15 +30,14 @@ def update_outages(state: State, job: Job) -> Iterator[str]:
             continue
         yield from _handover_warnings(before, old, job)
         group = job.running_group(old.name) if job.type is JobType.SERVICE else None
-        if (
-            group is not None
-            and is_destructive(before, job, group.name)
-            and (reason := _update_outage(group))
-        ):
+        if group is None or not is_destructive(before, job, group.name):
+            continue
+        if reason := _update_outage(group):
             yield f'group "{group.name}" will be unavailable during the update, because {reason}'
 
 
 def _handover_warnings(before: Job, old: TaskGroup, job: Job) -> Iterator[str]:
+    """Warnings about the routes and services that pass from the group `old` to new groups."""
     if obstacle := handover_obstacle(before, old, job):
         yield (
             f'the routes of group "{old.name}" will be unavailable until its successor has started, '
@@ -62,6 +61,7 @@ def _handover_warnings(before: Job, old: TaskGroup, job: Job) -> Iterator[str]:
 
 
 def _update_outage(group: TaskGroup) -> str:
+    """Why an update stops all instances of the group at once, or ""."""
     rules = group.update or UpdateStrategy()
     if not rules.max_parallel:
         return "max_parallel = 0 replaces all instances at once"
@@ -95,5 +95,5 @@ def drain_outages(
 
 
 def warn_of_outages(submission: Submission) -> Iterator[str]:
-    """A step of admission."""
+    """A step of admission: warn of groups that the update makes unavailable."""
     return update_outages(submission.state, submission.job)

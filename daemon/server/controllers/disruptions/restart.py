@@ -43,12 +43,13 @@ class Progress(Wire, frozen=True, kw_only=True):
 
 
 def progress_of(state: State, job: Job, request: JobRestartRequest) -> Progress:
-    """Raises: InvalidInput."""
+    """The progress in the request's cursor or, without one, that of a new restart. Raises: InvalidInput."""
     if request.task and request.all_tasks:
         raise InvalidInput("-task and -all-tasks are mutually exclusive")
     if not request.cursor:
         allocs = to_restart(job.id, state.allocs_by_job(*job.key, brief=True), request.group)
-        groups = filter(None, map(job.group, {alloc.task_group for alloc in allocs}))
+        group_names = {alloc.task_group for alloc in allocs}
+        groups = [group for group in job.task_groups if group.name in group_names]
         tasks = sorted({task.name for group in groups for task in group.tasks})
         if request.task and request.task not in tasks and not request.reschedule:
             raise InvalidInput(
@@ -92,7 +93,7 @@ class Restart:
     now_ns: int
 
     def next_batch(self, budget_of: Callable[[Job, TaskGroup], Budget]) -> NextBatch:
-        """An allocation that something else has replaced meanwhile needs no restart. Raises: InvalidInput."""
+        """Choose the allocations to restart next. Those replaced meanwhile are dropped. Raises: InvalidInput."""
         size = read_batch_size(self.request.batch_size, self.progress.total)
         by_group: defaultdict[str, list[Allocation]] = defaultdict(list)
         for alloc in self.state.allocs_by_id(list(self.progress.remaining)):
@@ -110,7 +111,8 @@ class Restart:
                 budget = budget_of(self.job, group)
                 reachable = [alloc for alloc in allocs if not restarting_agent(self.state, alloc)]
                 chosen = self._choose(budget, budget.ordered(reachable)[:room], size)
-                if not chosen and (budget.absent_ingress or not budget.counts[Availability.SETTLING]):
+                is_only_settling = budget.counts[Availability.SETTLING] > 0 and not budget.absent_ingress
+                if not chosen and not is_only_settling:
                     blocked.append(name)
             members += chosen
             taken = {alloc.id for alloc, _ in chosen}
@@ -118,12 +120,16 @@ class Restart:
         return NextBatch(members, tuple(remaining), blocked)
 
     def _choose(self, budget: Budget, wanted: list[Allocation], size: int) -> list[tuple[Allocation, Member]]:
+        """Those of the wanted allocations that the budget lets restart now."""
         failing = {alloc.id for alloc in wanted if budget.status(alloc) is Availability.FAILING}
         chosen = wanted if self.request.batch_size == ALL_AT_ONCE else budget.reserve(wanted, size)
         if len(chosen) < len(wanted) and budget.counts[Availability.SETTLING]:
             return []  # in a moment, the budget allows a larger batch
         members = []
-        for alloc in filter(None, (self.state.alloc(outline.id) for outline in chosen)):
+        for outline in chosen:
+            alloc = self.state.alloc(outline.id)
+            if alloc is None:
+                continue
             grant = Grant.of(alloc, self.now_ns)
             members.append((alloc, Member(alloc_id=alloc.id, grant=grant, was_failing=alloc.id in failing)))
         return members
@@ -139,6 +145,7 @@ class Restart:
         )
 
     def batch_status(self) -> BatchStatus:
+        """Sort the members of the current batch into pending, finished and failed ones."""
         status = BatchStatus()
         for member in self.progress.batch:
             alloc = self._successor(member.alloc_id)
@@ -189,7 +196,7 @@ class Restart:
         return Assessor(self.state, self.job, group, Purpose.RESTART, self.now_ns).of(alloc).is_serving
 
     def _is_given_up(self, alloc: Allocation) -> bool:
-        """A start-first replacement that stops before it has taken over gets no successor."""
+        """Whether it is a start-first replacement that stopped before it took over, and so gets no successor."""
         old = self.state.alloc(alloc.overlaps) if alloc.overlaps else None
         return old is not None and old.next_allocation != alloc.id
 

@@ -41,7 +41,7 @@ _OVERRIDES = {
 
 
 class Wait(NamedTuple):
-    """`since_ns`: since when the operation has made no progress."""
+    """An operation that waits for a group's budget. `since_ns`: since when it has made no progress."""
 
     job: Job
     group: str
@@ -69,9 +69,10 @@ class Wait(NamedTuple):
         if group is None or self.disruption is Disruption.HANDOVER:
             subject = "The removed group" if self.job.group(self.group) is None else "The group"
             return f'{subject} "{self.group}" serves its routes until its successor is available. {advice}'
-        live = (alloc for alloc in state.alloc_outlines(*self.job.key) if not alloc.terminal)
-        if agent := next(filter(None, (restarting_agent(state, alloc) for alloc in live)), ""):
-            advice = f"The agent of node {agent} is restarting. {advice}"
+        for alloc in state.alloc_outlines(*self.job.key):
+            if not alloc.terminal and (agent := restarting_agent(state, alloc)):
+                advice = f"The agent of node {agent} is restarting. {advice}"
+                break
         purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
         budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
         return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'
@@ -88,7 +89,7 @@ class _Span(NamedTuple):
 
 
 class Waits:
-    """One per leader."""
+    """The current waits of all jobs. One per leader."""
 
     def __init__(self) -> None:
         self._spans: dict[JobKey, dict[tuple[str, Disruption], _Span]] = {}
@@ -97,7 +98,9 @@ class Waits:
         """The operation has been refused a stop just now."""
         spans = self._spans.setdefault(key, {})
         before = spans.get((group, disruption))
-        since_ns = now_ns if before is None or now_ns - before.noted_ns > _LAPSE_NS else before.since_ns
+        since_ns = now_ns
+        if before is not None and now_ns - before.noted_ns <= _LAPSE_NS:
+            since_ns = before.since_ns
         spans[group, disruption] = _Span(since_ns, now_ns)
 
     def forget(self, key: JobKey) -> None:

@@ -88,37 +88,37 @@ class DrainController(Controller):
         state = self._context.state
         now = self._context.clock.now_ns()
         nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
-        found = step(state, nodes, now)
-        self._concerned = found.concerned
-        for key, group in found.waiting:
+        decided = step(state, nodes, now)
+        self._concerned = decided.concerned
+        for key, group in decided.waiting:
             self._waits.note(key, group, Disruption.DRAIN, now)
-        if found.marks:
-            await self._mark(found)
-        if evaluations := self._evaluations(found.late):
+        if decided.marks:
+            await self._mark(decided)
+        if evaluations := self._evaluations(decided.late):
             await self._context.propose(
                 EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=evaluations)
             )
-        if found.done:
+        if decided.done:
             await self._context.propose(
                 DrainsComplete(
                     time_ns=self._context.clock.now_ns(),
-                    drains=found.done,
-                    evaluations=self._evaluations(found.forced),
+                    drains=decided.done,
+                    evaluations=self._evaluations(decided.forced),
                 )
             )
-            log.info("drain complete: %s", ", ".join(found.done))
-        if found.next_ns:
-            return min(INTERVAL_S, max(0.0, (found.next_ns - now) / NS_PER_S))
+            log.info("drain complete: %s", ", ".join(decided.done))
+        if decided.next_ns:
+            return min(INTERVAL_S, max(0.0, (decided.next_ns - now) / NS_PER_S))
         return INTERVAL_S
 
     def _evaluations(self, keys: Iterable[JobKey]) -> tuple[Evaluation, ...]:
         jobs = (self._context.state.job(*key) for key in keys)
         return tuple(self._context.evaluation(job, Trigger.NODE_DRAIN) for job in jobs if job is not None)
 
-    async def _mark(self, found: Step) -> None:
+    async def _mark(self, decided: Step) -> None:
         """Write the marks. The jobs' evaluations come with the last entry, so that one pass sees all marks."""
-        evaluations = self._evaluations(found.jobs)
-        marks = list(found.marks.items())
+        evaluations = self._evaluations(decided.jobs)
+        marks = list(decided.marks.items())
         log.info("drain: %d allocations of %d jobs are moved now", len(marks), len(evaluations))
         for start in range(0, len(marks), MARKS_MAX):
             last = start + MARKS_MAX >= len(marks)

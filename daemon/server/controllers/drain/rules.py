@@ -89,18 +89,19 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
         else:
             _wait(state, node, live, paced, result, now_ns)
         if plugins:
+            # the drain lasts until the plugins have unmounted their volumes
             result.done.pop(node.id, None)
-            late = (
-                each
-                for each in live
-                if node.id in overdue and each.desired_transition.migrate and not each.terminal
-            )
-            result.late.update(dict.fromkeys((each.namespace, each.job_id) for each in late))
+        if plugins and node.id in overdue:
+            for alloc in live:
+                if alloc.desired_transition.migrate and not alloc.terminal:
+                    result.late[alloc.namespace, alloc.job_id] = None
     for (key, name), drainable in paced.items():
         job = state.job(*key)
-        job = job and governing_version(state, job, drainable[0])
-        group = job.group(name) if job is not None else None
-        if job is not None and group is not None:
+        if job is None:
+            continue
+        job = governing_version(state, job, drainable[0])
+        group = job.group(name)
+        if group is not None:
             budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
             _pace(budget, job, group, drainable, result)
     return result
@@ -135,6 +136,7 @@ def _needed_plugins(state: State, node: Node, live: list[Allocation], now_ns: in
 
 
 def _overdue(draining: list[Node], now_ns: int) -> set[str]:
+    """The ids of the nodes whose deadlines have passed, or follow closely on one that has."""
     drains = {node.id: node.drain_strategy for node in draining if node.drain_strategy is not None}
     horizon = now_ns
     if any(0 < drain.force_deadline_ns <= now_ns for drain in drains.values()):
@@ -155,6 +157,7 @@ def _force(state: State, node: Node, live: list[Allocation], result: Step, now_n
 
 
 def _at_deadline(state: State, node: Node, alloc: Allocation, now_ns: int) -> DesiredTransition:
+    """The mark for an allocation that is left at the deadline. Batch work runs again only after a shutdown."""
     job = state.job(alloc.namespace, alloc.job_id)
     if job is None or job.type not in (JobType.BATCH, JobType.SYSBATCH):
         return MOVE
@@ -181,10 +184,9 @@ def _wait(
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
     has_volumes = node.drain_strategy.move_volumes and state.volumes.to_drain(node.id)
     immovable = _immovable_at_shutdown(state, node)
-    if (
-        len(system) + len(immovable) == len(live)
-        and not has_volumes
-        and not any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id))
+    has_work_to_move = len(system) + len(immovable) != len(live) or has_volumes
+    if not has_work_to_move and not any(
+        _data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)
     ):
         leaving = [] if node.drain_strategy.ignore_system_jobs else system
         needed = [alloc for alloc in leaving if _is_needed_by_routes(state, alloc, now_ns)]
@@ -223,12 +225,8 @@ def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
         for alloc, _ in state.volumes.uses(volume):
             job = state.job(alloc.namespace, alloc.job_id)
             group = job.group(alloc.task_group) if job is not None and job.type == JobType.SERVICE else None
-            if (
-                group is not None
-                and group.count == 1
-                and alloc.desired_transition.migrate
-                and not alloc.terminal
-            ):
+            is_single = group is not None and group.count == 1
+            if is_single and alloc.desired_transition.migrate and not alloc.terminal:
                 found[alloc.id] = alloc
     return list(found.values())
 
@@ -236,9 +234,11 @@ def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
 def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:
     """An instance of a routed system job stays while none is available on the nodes that are not draining."""
     job = state.job(alloc.namespace, alloc.job_id)
-    job = job and governing_version(state, job, alloc)
-    group = job.group(alloc.task_group) if job is not None else None
-    if job is None or group is None or not group.routed:
+    if job is None:
+        return False
+    job = governing_version(state, job, alloc)
+    group = job.group(alloc.task_group)
+    if group is None or not group.routed:
         return False
     budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
     if (status := budget.status(alloc)) is None or not status.is_serving:
@@ -274,7 +274,8 @@ def _pace(budget: Budget, job: Job, group: TaskGroup, drainable: list[Allocation
         failing = [alloc for alloc in unmarked if budget.status(alloc) is Availability.FAILING]
         if failing:
             marked = [alloc for alloc in marked if budget.status(alloc) is not Availability.AVAILABLE]
-        chosen = budget.ordered(failing or unmarked)[: max(0, rules.max_parallel - len(marked))]
+        room = max(0, rules.max_parallel - len(marked))
+        chosen = budget.ordered(failing or unmarked)[:room]
     else:
         chosen = budget.reserve([*marked, *unmarked], rules.max_parallel, awaits_starts=True)
         if not chosen and rules.max_parallel:

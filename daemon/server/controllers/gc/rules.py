@@ -99,7 +99,7 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
     for checked, row in enumerate(list(state.deployments()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if _deployment(state, row, now_ns, ages):
+        if _may_delete_deployment(state, row, now_ns, ages):
             deployments.append(row.id)
     for start in range(0, len(deployments), IDS_PER_WRITE):
         yield Collect(time_ns=now_ns, deployments=tuple(deployments[start : start + IDS_PER_WRITE]))
@@ -115,7 +115,7 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
 
 
 def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None, list[Allocation]]:
-    """The allocations that people will ask about. The launches of a job count as that job."""
+    """The last failed allocations of each group, which are kept. The launches of a job count as that job."""
     if not ages.failed_ns:
         return []
     by_group: dict[tuple[str, str, str], list[Allocation]] = {}
@@ -126,23 +126,22 @@ def _last_failed(state: State, now_ns: int, ages: Ages) -> Generator[None, None,
             continue
         for alloc in state.allocs_by_job(*job.key):
             if alloc.client_status == ClientStatus.FAILED and not _old(alloc, now_ns, ages.failed_ns):
-                by_group.setdefault((job.namespace, job.parent_id or job.id, alloc.task_group), []).append(
-                    alloc
-                )
+                key = (job.namespace, job.parent_id or job.id, alloc.task_group)
+                by_group.setdefault(key, []).append(alloc)
         yield None
-    newest = (
-        heapq.nlargest(_FAILED_KEPT, each, lambda alloc: (alloc.modify_index, alloc.id))
-        for each in by_group.values()
-    )
-    return [alloc for each in newest for alloc in each]
+    kept = []
+    for failed in by_group.values():
+        kept += heapq.nlargest(_FAILED_KEPT, failed, key=lambda alloc: (alloc.modify_index, alloc.id))
+    return kept
 
 
 def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
+    """Delete old evaluations and their allocations, except for the allocations in `kept`."""
     evals: list[str] = []
     allocs: list[str] = []
     checked = 0
     for evaluation in list(state.evals()):
-        gone, its_allocs = _evaluation(state, evaluation, now_ns, ages)
+        gone, its_allocs = _deletable_of(state, evaluation, now_ns, ages)
         checked += 1 + len(its_allocs)
         if checked >= _AT_ONCE:
             checked = 0
@@ -170,7 +169,7 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
     for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if job.key not in kept and _job(state, job, now_ns, ages):
+        if job.key not in kept and _may_delete_job(state, job, now_ns, ages):
             ended.append(job)
         elif job.has_dependencies and not job.stop:
             needed |= {
@@ -181,9 +180,8 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
             yield None
         if job.key in needed and not job.stop:
             continue
-        its_rows = sum(1 for _ in state.allocs_by_job(*job.key)) + sum(
-            1 for _ in state.evals_by_job(*job.key)
-        )
+        its_rows = sum(1 for _ in state.allocs_by_job(*job.key))
+        its_rows += sum(1 for _ in state.evals_by_job(*job.key))
         if part and (rows + its_rows > IDS_PER_WRITE or len(part) == JOBS_PER_WRITE):
             yield Collect(time_ns=now_ns, jobs=tuple(part))
             part = []
@@ -194,8 +192,8 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
         yield Collect(time_ns=now_ns, jobs=tuple(part))
 
 
-def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -> tuple[bool, list[str]]:
-    """(whether the evaluation may be deleted, which of its allocations may)."""
+def _deletable_of(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -> tuple[bool, list[str]]:
+    """Whether the evaluation may be deleted, and the ids of its allocations that may."""
     batch = evaluation.type in (JobType.BATCH, JobType.SYSBATCH)
     age_ns = ages.batch_eval_ns if batch else ages.eval_ns
     if not evaluation.terminal or now_ns - evaluation.modify_time_ns < age_ns:
@@ -203,19 +201,20 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
     job = state.job(evaluation.namespace, evaluation.job_id)
     if state.all_live(evaluation.namespace, evaluation.job_id):
         # the usual case on a busy cluster; no row has to be created for it.
-        return next(state.allocs_by_eval(evaluation.id), None) is None, []
+        has_allocs = next(state.allocs_by_eval(evaluation.id), None) is not None
+        return not has_allocs, []
     allocs = list(state.allocs_by_eval(evaluation.id))
     if batch and job is not None and not (job.status == JobStatus.DEAD and job.stop):
         # a finished batch job must not run again because its allocations were forgotten
-        old = [a.id for a in allocs if a.terminal and a.job_version < job.version and _old(a, now_ns, age_ns)]
-        return False, old
-    going = [alloc for alloc in allocs if _alloc(alloc, job, now_ns, age_ns)]
-    if job is not None and any(each.awaits_replacement for each in going) and _lacks_room(state, job):
+        outdated = (alloc for alloc in allocs if alloc.terminal and alloc.job_version < job.version)
+        return False, [alloc.id for alloc in outdated if _old(alloc, now_ns, age_ns)]
+    deletable = [alloc for alloc in allocs if _may_delete_alloc(alloc, job, now_ns, age_ns)]
+    if job is not None and any(each.awaits_replacement for each in deletable) and _lacks_room(state, job):
         # while a deployment holds new allocations back, only these records permit the replacements
-        going = [each for each in going if not each.awaits_replacement]
+        deletable = [each for each in deletable if not each.awaits_replacement]
     if job is not None and not job.stop:
-        going = [each for each in going if not _may_be_revived(state, each, now_ns, ages)]
-    return len(going) == len(allocs), [each.id for each in going]
+        deletable = [each for each in deletable if not _may_be_revived(state, each, now_ns, ages)]
+    return len(deletable) == len(allocs), [each.id for each in deletable]
 
 
 def _may_be_revived(state: State, alloc: Allocation, now_ns: int, ages: Ages) -> bool:
@@ -232,7 +231,7 @@ def _old(alloc: Allocation, now_ns: int, age_ns: int) -> bool:
     return now_ns - alloc.modify_time_ns >= age_ns
 
 
-def _alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool:
+def _may_delete_alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool:
     """True when the allocation may be deleted: it has ended, is old enough, and its replacement does not need it."""
     if not alloc.terminal or alloc.client_status == ClientStatus.RUNNING or not _old(alloc, now_ns, age_ns):
         return False
@@ -246,6 +245,7 @@ def _alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool
         return False
     if alloc.desired_status == DesiredStatus.STOP or alloc.client_status != ClientStatus.FAILED:
         return True
+    # it has failed, and is kept while it may still be rescheduled
     policy = group.reschedule_policy if group is not None else None
     if policy is None or (not policy.unlimited and policy.attempts == 0) or alloc.next_allocation:
         return True
@@ -255,7 +255,7 @@ def _alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool
     return bool(events) and now_ns - events[-1].reschedule_time_ns > policy.interval_ns
 
 
-def _job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
+def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
     if job.status != JobStatus.DEAD or now_ns - max(job.submit_time_ns, job.status_time_ns) < ages.job_ns:
         return False
     if not job.stop and job.type not in (JobType.BATCH, JobType.SYSBATCH):
@@ -273,16 +273,12 @@ def _job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
     )
 
 
-def _deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:
+def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:
     if row.active or now_ns - row.modify_time_ns < ages.deployment_ns:
         return False
     job = state.job(row.namespace, row.job_id)
-    if (
-        row.status == DeploymentStatus.FAILED
-        and job is not None
-        and not job.stop
-        and row.job_version == job.version
-    ):
+    is_current = job is not None and not job.stop and row.job_version == job.version
+    if row.status == DeploymentStatus.FAILED and is_current:
         # as long as the job is unchanged, this deployment explains why nothing more of it is placed
         return False
     if job is not None and row.has_reverted(job) and now_ns - row.modify_time_ns < 24 * ages.deployment_ns:

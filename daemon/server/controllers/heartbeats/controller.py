@@ -158,9 +158,11 @@ class HeartbeatController(Controller):
         """Nodes that are excused no longer. Some of them may have returned."""
         state = self._context.state
         now = self._context.clock.now_ns()
-        over = [
-            id_ for id_ in self._excused if (node := state.node(id_)) is None or not is_excused(node, now)
-        ]
+        over = []
+        for node_id in self._excused:
+            node = state.node(node_id)
+            if node is None or not is_excused(node, now):
+                over.append(node_id)
         self._excused.difference_update(over)
         return sorted(over)
 
@@ -169,11 +171,11 @@ class HeartbeatController(Controller):
             await self._mark_silent(node_ids[start : start + SILENT_AT_ONCE], reason)
 
     async def _mark_silent(self, node_ids: list[str], reason: str) -> None:
-        """Nodes that get the same status share one log entry, because a whole rack may fail at once."""
+        """Mark or excuse silent nodes. Those with the same status share a log entry: a whole rack may fail at once."""
         await self._store_restarts(node_ids)
         context = self._context
         now = context.clock.now_ns()
-        found: dict[NodeStatus, list[Node]] = {}
+        by_status: dict[NodeStatus, list[Node]] = {}
         excused: list[Node] = []
         for node_id in node_ids:
             node = context.state.node(node_id)
@@ -188,8 +190,8 @@ class HeartbeatController(Controller):
                 # it is checked again after the same time of silence.
                 self.heartbeats.beat(node_id, context.clock.mono_s())
             if node.status != status:
-                found.setdefault(status, []).append(node)
-        for status, nodes in found.items():
+                by_status.setdefault(status, []).append(node)
+        for status, nodes in by_status.items():
             await self._mark(nodes, status, reason, now)
         for node in excused:
             await self._excuse(node, now)

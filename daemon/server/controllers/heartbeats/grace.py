@@ -26,7 +26,7 @@ class GracePeriod:
         self._ended: deque[tuple[float, float]] = deque(maxlen=_KEPT)
 
     def note(self, now_s: float, *, has_leader: bool) -> None:
-        """Whether this server knows a leader now."""
+        """Note whether this server knows a leader now, and so when an outage begins or ends."""
         if has_leader == self._has_leader:
             return
         self._has_leader = has_leader
@@ -37,7 +37,9 @@ class GracePeriod:
 
     def grace_s(self, now_s: float, servers: int) -> float:
         """Seconds until a node has had the time to try each of the other servers, or to find the only one again."""
-        return max([0.0, *(at + max(1, servers - 1) * stay_s - now_s for at, stay_s in self._ended)])
+        attempts = max(1, servers - 1)
+        remaining_s = [ended_s + attempts * stay_s - now_s for ended_s, stay_s in self._ended]
+        return max([0.0, *remaining_s])
 
 
 # Arrivals: notices that a crowd of nodes is connecting, and how much more time the silent ones get for that.
@@ -73,12 +75,9 @@ class Arrivals:
         self._nodes.add(node_id)
 
     def note_servers(self, silent: int, nodes: int, now_s: float) -> None:
-        """So many servers do not answer now, in a cluster of so many nodes."""
-        if (
-            silent > self._silent_servers
-            and nodes >= LARGE_MIN
-            and now_s >= self._expected_s + EXPECT_EVERY_S
-        ):
+        """Expect a crowd if a server of a large cluster has just failed. `silent`: the servers that do not answer."""
+        has_server_failed = silent > self._silent_servers
+        if has_server_failed and nodes >= LARGE_MIN and now_s >= self._expected_s + EXPECT_EVERY_S:
             self._expected_s = now_s
             self._crowded_until_s = max(self._crowded_until_s, now_s + EXPIRY_S)
         self._silent_servers = silent
@@ -89,5 +88,7 @@ class Arrivals:
             self._crowded_until_s = max(self._crowded_until_s, now_s + interval_s / 2)
         elif now_s > self._crowded_until_s:
             self._nodes.clear()
-        since_s, self._checked_s, self._counted = self._checked_s, now_s, len(self._nodes)
+        since_s = self._checked_s
+        self._checked_s = now_s
+        self._counted = len(self._nodes)
         return max(0.0, min(now_s, self._crowded_until_s) - since_s)

@@ -52,7 +52,12 @@ class Heartbeats:
     def start(self, node_ids: Iterable[str], now_s: float, grace_s: float = 0.0) -> None:
         """Begin with these nodes. Their silence counts from now, or after `grace_s`."""
         known = dict.fromkeys(node_ids, now_s + grace_s)
-        self._seen, self._awaited = ({}, known) if grace_s else (known, {})
+        if grace_s:
+            self._seen = {}
+            self._awaited = known
+        else:
+            self._seen = known
+            self._awaited = {}
         self._left = {}
         self.unconfirmed = set(known)
         self._started_s = now_s
@@ -67,7 +72,7 @@ class Heartbeats:
     def leave(self, node_id: str, now_s: float) -> None:
         """The node has lost its connection. It gets one expiry time to return, if it does not have less already."""
         at = now_s - self._credit_s
-        if self._seen.get(node_id, at) > at:
+        if node_id in self._seen and self._seen[node_id] > at:
             del self._seen[node_id]
             self._left[node_id] = at
 

@@ -55,6 +55,7 @@ def _unheard(alloc: Allocation) -> bool:
 
 
 def _waited_for(state: State, alloc: Allocation, now_ns: int) -> bool:
+    """Whether its group's `disconnect` block still keeps the allocation from counting as lost."""
     if alloc.terminal:
         return False
     job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)

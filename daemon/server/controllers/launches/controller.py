@@ -112,7 +112,10 @@ class LaunchController(Controller):
             if self._planned.get(key) == moment:
                 del self._planned[key]
                 await self._launch(key)
-        next_s = (self._heap[0][0] - self._context.clock.wall_ns()) / NS_PER_S if self._heap else INTERVAL_S
+        if not self._heap:
+            return INTERVAL_S
+        next_launch_ns, _ = self._heap[0]
+        next_s = (next_launch_ns - self._context.clock.wall_ns()) / NS_PER_S
         return min(INTERVAL_S, next_s)
 
     async def _replan(self) -> None:
@@ -149,8 +152,8 @@ class LaunchController(Controller):
         if job is None or not is_launched(job):
             return
         try:
-            for each in due(job, state.launches(*key), self._context.clock.wall_ns()):
-                await self.propose(job, each)
+            for launch in due(job, state.launches(*key), self._context.clock.wall_ns()):
+                await self.propose(job, launch)
         except (Conflict, NotFound) as error:
             log.info("job %s/%s is not launched: %s", *key, error)
         except EncampError as error:
@@ -161,24 +164,24 @@ class LaunchController(Controller):
         if latest is not None:
             self._plan(latest)
 
-    async def propose(self, job: Job, each: Due, *, forced: bool = False) -> Changes:
+    async def propose(self, job: Job, launch: Due, *, forced: bool = False) -> Changes:
         """Write one launch to the log.
 
         Raises: EncampError, from apply or from the log.
         """
         now = self._context.clock.now_ns()
-        child = periodic_child(job, each.launch_ns, now)
+        child = periodic_child(job, launch.launch_ns, now)
         changes = await self._context.propose(
             PeriodicLaunch(
                 time_ns=now,
                 namespace=job.namespace,
                 job_id=job.id,
-                launch_ns=each.launch_ns,
-                next_ns=each.next_ns,
+                launch_ns=launch.launch_ns,
+                next_ns=launch.next_ns,
                 forced=forced,
-                skip=each.skip,
-                child=None if each.skip else child,
-                evaluation=None if each.skip else self._context.evaluation(child, Trigger.PERIODIC_JOB),
+                skip=launch.skip,
+                child=None if launch.skip else child,
+                evaluation=None if launch.skip else self._context.evaluation(child, Trigger.PERIODIC_JOB),
             )
         )
         result = changes.result_as(Launched)

@@ -49,7 +49,11 @@ def check_dispatch(parent: Job, request: api.JobDispatchRequest) -> None:
     if len(request.idempotency_token) > TOKEN_CHARS_MAX:
         problems.append(f"the idempotency token is longer than {TOKEN_CHARS_MAX} characters")
     if problems:
-        reason = "meta_unknown" if unknown else "meta_missing" if missing else ""
+        reason = ""
+        if unknown:
+            reason = "meta_unknown"
+        elif missing:
+            reason = "meta_missing"
         raise InvalidInput(
             f"job {parent.id!r} cannot be dispatched: {'; '.join(problems)}",
             problems=problems,

@@ -53,8 +53,8 @@ class MassLossController(Controller):
         if not self._share or state.feature_level < NodeStatusUpdate.newer["held"]:
             return known
         fresh = sorted(node.id for node in nodes if not node.lost)
-        found = losses(state.nodes(), now_ns)
-        return known.union(fresh[headroom(found, self._share) :])
+        replaced_at_once = headroom(losses(state.nodes(), now_ns), self._share)
+        return known.union(fresh[replaced_at_once:])
 
     # ---- following the state ----
 
@@ -106,8 +106,8 @@ class MassLossController(Controller):
         # otherwise the first nodes that return would make those due that are about to return, too
         self._released_ns = [at_ns for at_ns in self._released_ns if at_ns > now_ns - MINUTE_NS]
         lost = replace(lost, released=tuple(sorted((*lost.released, *self._released_ns))))
-        found = release_times(lost, self._share, now_ns)
-        due = [node_id for node_id, due_ns in found.items() if due_ns <= now_ns]
+        times = release_times(lost, self._share, now_ns)
+        due = [node_id for node_id, due_ns in times.items() if due_ns <= now_ns]
         for start in range(0, len(due), RELEASED_AT_ONCE):
             nodes = [node for id_ in due[start : start + RELEASED_AT_ONCE] if (node := state.node(id_))]
             await self._context.propose(
@@ -132,13 +132,13 @@ class MassLossController(Controller):
             )
             return
         self._returned = self._released = 0
-        found = losses(self._context.state.nodes(), self._context.clock.now_ns())
+        loss = losses(self._context.state.nodes(), self._context.clock.now_ns())
         log.warning(
             "mass loss of nodes: %d of %d were lost; from now on the allocations of at most %d nodes a "
             "minute are replaced (mass_loss_share_percent is %d); `encamp operator scheduler set-config "
             "-mass-loss-share 0` replaces all of them at once",
-            found.gone,
-            found.nodes,
-            per_minute(found.nodes, self._share),
+            loss.gone,
+            loss.nodes,
+            per_minute(loss.nodes, self._share),
             self._share,
         )

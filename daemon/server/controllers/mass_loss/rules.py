@@ -51,11 +51,12 @@ def losses(nodes: Iterable[Node], now_ns: int) -> Losses:
             lost.append(node)
         else:
             up += 1
-    held = sorted((node.status_updated_at_ns, node.id) for node in lost if node.held)
-    since_ns = (held[0][0] if held else now_ns) - MINUTE_NS
+    held = sorted((node for node in lost if node.held), key=lambda node: (node.status_updated_at_ns, node.id))
+    began_ns = held[0].status_updated_at_ns if held else now_ns
+    since_ns = began_ns - MINUTE_NS
     gone = sum(node.status_updated_at_ns > since_ns for node in lost)
     released = sorted(node.released_at_ns for node in lost if node.released_at_ns > now_ns - MINUTE_NS)
-    return Losses(up + gone, gone, tuple(released), tuple(node_id for _, node_id in held))
+    return Losses(up + gone, gone, tuple(released), tuple(node.id for node in held))
 
 
 def per_minute(nodes: int, share_percent: int) -> int:
@@ -63,20 +64,22 @@ def per_minute(nodes: int, share_percent: int) -> int:
     return max(FEW, nodes * share_percent // 100)
 
 
-def headroom(found: Losses, share_percent: int) -> int:
+def headroom(loss: Losses, share_percent: int) -> int:
     """How many more nodes may vanish now and have their work replaced at once. Nobody overtakes those that wait."""
-    return 0 if found.held else max(0, per_minute(found.nodes, share_percent) - len(found.released))
+    return 0 if loss.held else max(0, per_minute(loss.nodes, share_percent) - len(loss.released))
 
 
-def release_times(found: Losses, share_percent: int, now_ns: int) -> dict[str, int]:
+def release_times(loss: Losses, share_percent: int, now_ns: int) -> dict[str, int]:
     """Held node -> when its work is replaced, if no node comes back before; times up to `now_ns` are due."""
     if not share_percent:
-        return dict.fromkeys(found.held, now_ns)
-    most = per_minute(found.nodes, share_percent)
-    times = list(found.released)
-    for _ in found.held:
-        due_ns = max(times[-1] + MINUTE_NS // most if times else 0, now_ns - LATE_NS)
+        return dict.fromkeys(loss.held, now_ns)
+    most = per_minute(loss.nodes, share_percent)
+    times = list(loss.released)
+    for _ in loss.held:
+        evenly_spaced_ns = times[-1] + MINUTE_NS // most if times else 0
+        due_ns = max(evenly_spaced_ns, now_ns - LATE_NS)
         if len(times) >= most:
+            # no minute may have more than `most` releases
             due_ns = max(due_ns, times[-most] + MINUTE_NS)
         times.append(due_ns)
-    return dict(zip(found.held, times[len(found.released) :], strict=True))
+    return dict(zip(loss.held, times[len(loss.released) :], strict=True))

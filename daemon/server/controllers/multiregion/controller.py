@@ -44,17 +44,16 @@ class RolloutController(Controller):
             (each for each in state.table("rollouts").values() if each.is_open), key=lambda each: each.key
         )
         names = sorted({name for row in rows for name in row.multiregion.names} - {own})
-        answers = dict(
-            zip(names, await asyncio.gather(*(self._ask(name, rows) for name in names)), strict=True)
-        )
+        answers = await asyncio.gather(*(self._ask(name, rows) for name in names))
         for row in rows:
             others = {
-                name: SILENT if found is None else found.get(row.id, ABSENT)
-                for name, found in answers.items()
+                name: SILENT if phases is None else phases.get(row.id, ABSENT)
+                for name, phases in zip(names, answers, strict=True)
             }
-            step = Step(Phase.FAILED, "this region was renamed")
             if own in row.multiregion.names:
                 step = next_step(row, own, own_step(state, row), others)
+            else:
+                step = Step(Phase.FAILED, "this region was renamed")
             if step != (row.phase, row.description):
                 # the rollout was replaced while the others were asked
                 with suppress(Conflict):
@@ -62,6 +61,7 @@ class RolloutController(Controller):
         return POLL_S if rows else None
 
     async def _ask(self, region: str, rows: list[Rollout]) -> dict[str, Phase] | None:
+        """The phases of these rollouts in another region, by id; None if it does not answer."""
         asked = tuple((*row.key, row.id) for row in rows if region in row.multiregion.names)
         try:
             request = RolloutPhasesRequest(rollouts=asked)
@@ -76,7 +76,8 @@ async def advance(context: ServerContext, row: Rollout, step: Step) -> int:
     starts = row.phase is Phase.PENDING and step.phase is Phase.RUNNING
     job = row.job if starts else context.state.job(*row.key)
     evaluation = None
-    if job is not None and not is_parent(job) and (starts or step.phase in (Phase.SUCCESSFUL, Phase.FAILED)):
+    ends = step.phase in (Phase.SUCCESSFUL, Phase.FAILED)
+    if job is not None and not is_parent(job) and (starts or ends):
         evaluation = context.evaluation(job, Trigger.JOB_REGISTER if starts else Trigger.DEPLOYMENT_WATCHER)
     command = RolloutAdvance(
         time_ns=context.clock.now_ns(),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from daemon.model.enums import DeploymentStatus, EvalStatus
@@ -37,21 +37,25 @@ def own_step(state: State, row: Rollout) -> Step:
         return Step(Phase.FAILED, "the job was changed or stopped in this region")
     if deployment is not None and deployment.active:
         return Step(Phase.BLOCKED if deployment.status is DeploymentStatus.BLOCKED else Phase.RUNNING)
+    if row.phase is not Phase.RUNNING:
+        return Step(Phase.BLOCKED)
     # a version without a deployment is done when it has been evaluated
-    evals = state.evals_by_job(*row.key) if row.phase is Phase.RUNNING else ()
+    evals = state.evals_by_job(*row.key)
     is_queued = any(each.status is EvalStatus.PENDING and not each.wait_until_ns for each in evals)
     return Step(Phase.RUNNING if is_queued else Phase.BLOCKED)
 
 
 def next_step(row: Rollout, region: str, own: Step, others: Mapping[str, str]) -> Step:
-    """`others`: region -> its phase, SILENT or ABSENT."""
+    """This region's next phase, given its own progress. `others`: region -> its phase, SILENT or ABSENT."""
     if own.phase is Phase.FAILED:
         return own
     names = row.multiregion.names
     strategy = row.multiregion.strategy
     before = names[: names.index(region)]
     rest = [name for name in names if name != region]
-    decisive = {"fail_all": rest, "fail_local": [], "": before if own.phase is not Phase.BLOCKED else []}
+    # by `on_failure`: the regions whose failure fails this one. By default the earlier ones, until this is deployed
+    by_default = () if own.phase is Phase.BLOCKED else before
+    decisive: dict[str, Sequence[str]] = {"fail_all": rest, "fail_local": (), "": by_default}
     if failed := [name for name in decisive[strategy.on_failure] if others[name] == Phase.FAILED]:
         return Step(Phase.FAILED, f'region "{failed[0]}" has failed')
     if own.phase is Phase.PENDING:
@@ -70,7 +74,8 @@ def next_step(row: Rollout, region: str, own: Step, others: Mapping[str, str]) -
 
 
 def _waiting(names: list[str], others: Mapping[str, str]) -> str:
-    name = next((each for each in names if others[each] in (SILENT, ABSENT)), names[0])
-    return f'waiting for region "{name}"' + (
-        f", which {others[name]}" if others[name] in (SILENT, ABSENT) else ""
-    )
+    """Say which of these regions is awaited, preferring one whose phase is unknown."""
+    for name in names:
+        if others[name] in (SILENT, ABSENT):
+            return f'waiting for region "{name}", which {others[name]}'
+    return f'waiting for region "{names[0]}"'

@@ -45,8 +45,10 @@ class QuarantineController(Controller):
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         self._marked: set[str] = set()
-        #: nodes that changed since the last check; None: any may have changed, or the settings have.
-        self._changed: set[str] | None = None
+        #: nodes that changed since the last check.
+        self._changed: set[str] = set()
+        #: any node may have changed, or the settings have.
+        self._must_check_all = True
         self.scores = FailureScores(self._config.half_life_ns)
 
     @property
@@ -71,7 +73,7 @@ class QuarantineController(Controller):
     def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Note which nodes to check; forget what happened on those that left or were pardoned."""
         for before, after in nodes:
-            if after is not None and self._changed is not None and after.serving:
+            if after is not None and after.serving:
                 self._changed.add(after.id)
             if after is not None and after.quarantine is not None:
                 self._marked.add(after.id)
@@ -93,7 +95,7 @@ class QuarantineController(Controller):
 
     def _observe_settings(self) -> None:
         """Check all nodes by the new settings."""
-        self._changed = None
+        self._must_check_all = True
         self.wake()
 
     def reset(self) -> None:
@@ -106,7 +108,7 @@ class QuarantineController(Controller):
             # an allocation that was stopped and not replaced has failed while it was ending: it does not count
             if alloc.desired_status == DesiredStatus.RUN or alloc.next_allocation:
                 self._count(alloc, fail_time_ns(alloc))
-        self._changed = None
+        self._must_check_all = True
 
     def _count(self, alloc: Allocation, time_ns: int) -> None:
         node = self._context.state.node(alloc.node_id)
@@ -125,24 +127,29 @@ class QuarantineController(Controller):
             await self._mark()
         except EncampError:
             # the list of nodes to check was cleared, so all nodes are checked again
-            self._changed = None
+            self._must_check_all = True
             raise
         return INTERVAL_S
 
     async def _mark(self) -> None:
+        """Ask the rules about the nodes that have changed or had failures, and propose their new marks."""
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         config = self._config
         if config.half_life_ns != self.scores.half_life_ns:
             self.scores.retune(config.half_life_ns, now_ns)
         self.scores.prune(now_ns)
-        changed, self._changed = self._changed, set()
+        changed = self._changed
+        check_all = self._must_check_all
+        self._changed = set()
+        self._must_check_all = False
         touched = self.scores.take_touched()
-        if not (self._marked or touched or (len(self.scores) and changed != set())):
+        may_have_suspects = touched or ((check_all or changed) and len(self.scores))
+        if not self._marked and not may_have_suspects:
             return
-        only = None if changed is None else changed | touched
-        spaces = filter(None, map(state.scopes.namespace, state.scopes.namespaces()))
-        restricted = {each.name for each in spaces if each.restricted}
+        only = None if check_all else changed | touched
+        namespaces = (state.scopes.namespace(name) for name in state.scopes.namespaces())
+        restricted = {space.name for space in namespaces if space is not None and space.restricted}
         marks = step(state.nodes(), self.scores, config, now_ns, only, restricted)
         if not marks:
             return
@@ -153,7 +160,7 @@ class QuarantineController(Controller):
                 log.warning("node %s: %s (%s)", node_id, mark.reason, mark.held_back or "quarantined")
         if len(state.scopes.namespaces()) > 1:
             # whoever may read nodes must not learn the jobs of other teams; the log has them
-            marks = {id_: mark and without_jobs(mark) for id_, mark in marks.items()}
+            marks = {id_: None if mark is None else without_jobs(mark) for id_, mark in marks.items()}
         await self._context.propose(
             NodesQuarantine(time_ns=now_ns, marks=marks, evaluations=self._for_released(marks))
         )

@@ -75,8 +75,14 @@ def step(
 
 def _one_for_each(namespaces: Collection[str], blames: list[Blame]) -> list[Blame]:
     """Keep only the first job, which has the highest weight, in each of these namespaces."""
-    first = {each.job[0]: each for each in reversed(blames) if each.job[0] in namespaces}
-    return [each for each in blames if first.get(each.job[0], each) is each]
+    kept = []
+    seen = set()
+    for blame in blames:
+        namespace, _ = blame.job
+        if namespace not in namespaces or namespace not in seen:
+            kept.append(blame)
+        seen.add(namespace)
+    return kept
 
 
 def quarantine_limit(serving: int, share_percent: int) -> int:
@@ -88,6 +94,7 @@ def quarantine_limit(serving: int, share_percent: int) -> int:
 def _pool(
     name: str, nodes: list[Node], blames: Blames, config: QuarantineConfig, now_ns: int, marks: Marks
 ) -> None:
+    """Add the changed marks of one node pool to `marks`. Suspects beyond the pool's limit are held back."""
     suspects = _suspects(nodes, blames, config)
     serving = sum(node.serving for node in nodes)
     most = quarantine_limit(serving, config.share_percent)
@@ -103,17 +110,22 @@ def _pool(
         mark = suspect.node.quarantine
         if mark is None:
             marks[suspect.node.id] = NodeQuarantine(reason=_reason(suspect, now_ns), held_back=held_back)
-        elif bool(mark.held_back) != bool(held_back) or _observing(mark.held_back) != _observing(held_back):
+        elif not _is_same_kind(mark.held_back, held_back):
             marks[suspect.node.id] = NodeQuarantine(reason=mark.reason, held_back=held_back)
     still = {suspect.node.id for suspect in suspects}
     marks.update((node.id, None) for node in nodes if node.quarantine is not None and node.id not in still)
 
 
-def _observing(held_back: str) -> bool:
-    return held_back == "observing only"
+def _is_same_kind(old: str, new: str) -> bool:
+    """Whether two values of `held_back` differ at most in the figures of a pool's limit."""
+    without_figures = ("", "observing only")
+    if old in without_figures or new in without_figures:
+        return old == new
+    return True
 
 
 def _suspects(nodes: list[Node], blames: Blames, config: QuarantineConfig) -> list[_Suspect]:
+    """The nodes whose scores are high enough to get a mark, or to keep one."""
     found = []
     for node in nodes:
         against = blames.get(node.id)

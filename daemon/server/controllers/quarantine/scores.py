@@ -102,7 +102,8 @@ class FailureScores:
         """Forget the failures on a node. The same jobs then count more against the other nodes."""
         for job, tally in self._nodes.pop(node_id, {}).items():
             self._unlist(job, node_id, tally)
-            self._touched.update(self._jobs[job].nodes if job in self._jobs else ())
+            if job in self._jobs:
+                self._touched.update(self._jobs[job].nodes)
 
     def prune(self, now_ns: int) -> None:
         """Remove faded scores, a few nodes in each call."""
@@ -122,7 +123,8 @@ class FailureScores:
 
     def take_touched(self) -> set[str]:
         """Nodes with failures since the last call."""
-        touched, self._touched = self._touched, set()
+        touched = self._touched
+        self._touched = set()
         return touched
 
     def of_job(self, job: JobKey, now_ns: int) -> dict[str, float]:

@@ -73,7 +73,7 @@ class RebalanceController(Controller):
         return unmet_spreads(self._context.state, fleet, job, self._context.clock.now_ns())
 
     async def run(self) -> None:
-        """A fault in an automatic plan must not end the server."""
+        """Reconcile, and restart after a fault in an automatic plan, which must not end the server."""
         await keep_running("rebalancing", super().run)
 
     async def reconcile(self) -> float | None:
@@ -110,20 +110,22 @@ class RebalanceController(Controller):
         from daemon.server.controllers.rebalance.rules import step
 
         context = self._context
-        found = step(context.state, row, context.clock.now_ns())
-        if not (found.begin or found.ended):
+        decided = step(context.state, row, context.clock.now_ns())
+        if not (decided.begin or decided.ended):
             return
-        jobs = filter(None, (context.state.job(*key) for key in found.jobs))
+        jobs = (context.state.job(*key) for key in decided.jobs)
         await context.propose(
             RebalanceStep(
                 time_ns=context.clock.now_ns(),
                 create_index=row.create_index,
-                begin=tuple(found.begin),
-                ended=found.ended,
-                failure=found.failure,
+                begin=tuple(decided.begin),
+                ended=decided.ended,
+                failure=decided.failure,
                 # released clients cannot decode a new trigger
-                evaluations=tuple(context.evaluation(job, Trigger.ALLOC_STOP) for job in jobs),
+                evaluations=tuple(
+                    context.evaluation(job, Trigger.ALLOC_STOP) for job in jobs if job is not None
+                ),
             )
         )
-        if found.failure:
-            self.log.warning("the rebalance has failed: %s", found.failure)
+        if decided.failure:
+            self.log.warning("the rebalance has failed: %s", decided.failure)

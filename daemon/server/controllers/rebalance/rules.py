@@ -92,7 +92,7 @@ def _halt_reason(state: State, row: Rebalance, now_ns: int) -> str:
 
 
 def _outcome(state: State, old: Allocation, since_ns: int, now_ns: int, result: Step) -> MoveOutcome:
-    """For a move that has failed, it also sets `result.failure`."""
+    """How far the move of an allocation is. If it has failed, this also sets `result.failure`."""
     job = state.job(old.namespace, old.job_id)
     group = job.group(old.task_group) if job is not None else None
     if job is None or group is None or job.stop or old.desired_transition.migrate:
@@ -136,51 +136,55 @@ def _fail(result: Step, old: Allocation, new: Allocation, problem: str) -> MoveO
 def _replacement(state: State, old: Allocation) -> Allocation | None:
     if old.next_allocation:
         return state.alloc(old.next_allocation)
-    there = state.allocs_by_node(old.desired_transition.to_node)
-    # those of earlier attempts are older than the mark, and stopped
-    found = (each for each in there if each.overlaps == old.id)
-    return next(
-        (each for each in found if each.create_index > old.modify_index or not each.server_terminal), None
-    )
+    for alloc in state.allocs_by_node(old.desired_transition.to_node):
+        if alloc.overlaps != old.id:
+            continue
+        is_of_earlier_attempt = alloc.create_index <= old.modify_index and alloc.server_terminal
+        if not is_of_earlier_attempt:
+            return alloc
+    return None
 
 
 def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
-    """A move waits for earlier ones that leave its new node, because it may need their room."""
+    """Add the moves that may begin to `result`, and skip those that no longer can.
+
+    A move waits for earlier ones that leave its new node, because it may need their room.
+    """
     moves = row.moves[:WINDOW]
     allocs = state.allocs_by_id([each.alloc_id for each in moves])
-    busy = {
+    moving_groups = {
         (each.namespace, each.job_id, each.task_group) for each in allocs if each and each.id in row.begun
     }
     groups: dict[tuple[str, str, str], Movable] = {}
-    left: set[str] = set()
+    source_nodes: set[str] = set()
     for move, alloc in zip(moves, allocs, strict=True):
         if len(row.begun) + len(result.begin) >= AT_ONCE:
             return
-        waits = move.alloc_id in row.begun or move.node_id in left
-        left.add(alloc.node_id if alloc is not None else "")
+        waits = move.alloc_id in row.begun or move.node_id in source_nodes
+        source_nodes.add(alloc.node_id if alloc is not None else "")
         if waits:
             continue
         job = state.job(alloc.namespace, alloc.job_id) if alloc is not None else None
-        if (
-            alloc is None
-            or job is None
-            or alloc.terminal
-            or alloc.is_leaving
-            or alloc.node_id == move.node_id
-        ):
+        if alloc is None or job is None or _is_obsolete(move, alloc):
             result.ended[move.alloc_id] = MoveOutcome.CHANGED.value
             continue
-        if (key := (*job.key, alloc.task_group)) not in groups:
+        key = (*job.key, alloc.task_group)
+        if key not in groups:
             live = live_by_group(state, job)[alloc.task_group]
             groups[key] = movable(state, job, live, now_ns, is_automatic=row.is_automatic)
-        found = groups[key]
-        if found.at_once and any(each.id == alloc.id for each in found.allocs):
-            groups[key] = found._replace(at_once=found.at_once - 1)
-            busy.add(key)
+        allowance = groups[key]
+        if allowance.at_once and any(each.id == alloc.id for each in allowance.allocs):
+            groups[key] = allowance._replace(at_once=allowance.at_once - 1)
+            moving_groups.add(key)
             result.begin.append(move)
             result.jobs[job.key] = None
-        elif key not in busy:
-            result.ended[alloc.id] = found.reason
+        elif key not in moving_groups:
+            # no move of its group is under way, so waiting would not help
+            result.ended[alloc.id] = allowance.reason
+
+
+def _is_obsolete(move: Move, alloc: Allocation) -> bool:
+    return alloc.terminal or alloc.is_leaving or alloc.node_id == move.node_id
 
 
 def setting(state: State) -> AutoRebalance:
@@ -203,7 +207,8 @@ def unrest(state: State, now_ns: int) -> str:
     for node in state.nodes():
         if node.drain_strategy is not None:
             return f'node "{node.name}" is draining'
-        if node.is_absent and (node.held or not node.lost or now_ns - node.status_updated_at_ns < LOSS_NS):
+        is_long_gone = node.lost and not node.held and now_ns - node.status_updated_at_ns >= LOSS_NS
+        if node.is_absent and not is_long_gone:
             return f'node "{node.name}" is unreachable'
     return ""
 
