@@ -51,7 +51,7 @@ from daemon.server.controllers.quota_region import QuotaRegion
 from daemon.server.controllers.rebalance.controller import RebalanceController
 from daemon.server.controllers.replication import Replication
 from daemon.server.controllers.revocations import Revocations
-from daemon.server.controllers.subscriptions import Dispatcher
+from daemon.server.controllers.subscriptions import ChangeRouter
 from daemon.server.controllers.volumes.controller import VolumeController
 from daemon.server.controllers.volumes.repositories import Repositories
 from daemon.server.controllers.volumes.state_backups import StateBackups
@@ -114,7 +114,7 @@ class Leader:
         self.rebalance = add(RebalanceController(context))
         self._add_planned_work()
         self._add_housekeeping(config, regions, tokens)
-        self._dispatcher = Dispatcher(
+        self._change_router = ChangeRouter(
             [each for controller in self._controllers for each in controller.subscriptions()]
         )
         self.evaluation = EvaluationService(
@@ -162,7 +162,7 @@ class Leader:
                 controller.reset()
                 controller.wake()
         else:
-            self._dispatcher.dispatch(changes)
+            self._change_router.dispatch(changes)
         self.evaluation.observe(changes)
 
     async def start(self, grace_s: float) -> None:

@@ -84,7 +84,7 @@ def on_every_entry(handler: Callable[[Changes], None]) -> Subscription:
     return Subscription(_ANY_TOPIC, lambda changes: changes, handler)
 
 
-class Dispatcher:
+class ChangeRouter:
     """Calls the handlers that an entry concerns, in the order of their subscriptions."""
 
     def __init__(self, subscriptions: Sequence[Subscription]) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from daemon.server.controllers.subscriptions import (
-    Dispatcher,
+    ChangeRouter,
     Subscription,
     on_allocs,
     on_deployments,
@@ -46,12 +46,12 @@ async def test_a_handler_gets_all_rows_that_real_entries_change(
 ) -> None:
     entries: list[Changes] = []
     received: list[Any] = []
-    dispatcher = Dispatcher([subscribe(received.extend), on_every_entry(entries.append)])
+    router = ChangeRouter([subscribe(received.extend), on_every_entry(entries.append)])
     observe = Leader.observe
 
     def observe_and_dispatch(leader: Leader, changes: Changes) -> None:
         observe(leader, changes)
-        dispatcher.dispatch(changes)
+        router.dispatch(changes)
 
     monkeypatch.setattr(Leader, "observe", observe_and_dispatch)
 
@@ -67,13 +67,13 @@ def test_keys_arrive_under_the_topic_of_their_table() -> None:
     names: list[str] = []
     changes = entry("alerts")
     changes.rows = {"notifiers": ["chat"], "silences": ["web"]}
-    Dispatcher([on_keys(State().table("notifiers"), names.extend)]).dispatch(changes)
+    ChangeRouter([on_keys(State().table("notifiers"), names.extend)]).dispatch(changes)
     assert names == ["chat"]
 
 
 def test_only_matching_handlers_run_in_the_order_of_their_subscriptions() -> None:
     calls: list[str] = []
-    dispatcher = Dispatcher(
+    router = ChangeRouter(
         [
             on_topic("settings", lambda: calls.append("settings")),
             on_every_entry(lambda _: calls.append("entry")),
@@ -81,11 +81,11 @@ def test_only_matching_handlers_run_in_the_order_of_their_subscriptions() -> Non
             on_jobs(lambda _: calls.append("jobs")),
         ]
     )
-    dispatcher.dispatch(entry("jobs", "settings"))
+    router.dispatch(entry("jobs", "settings"))
     assert calls == ["settings", "entry", "jobs"]
 
     calls.clear()
-    dispatcher.dispatch(entry())
+    router.dispatch(entry())
     assert calls == ["entry"]
 
 
