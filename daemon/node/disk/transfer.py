@@ -3,6 +3,9 @@
 Theory: files are read in the order of their names, each directory after what is in it. So a position says everything
 about a transfer, and the reading node keeps nothing: any page can be asked for again, also after its agent's restart.
 Neither side follows a link. Pipes, sockets, devices and the holes in files are left out.
+
+The walking and writing are those of volumes (`daemon.node.volumes.files`). A `DiskPiece` has no fields for hard links
+and extended attributes, so those do not arrive.
 """
 
 from __future__ import annotations
@@ -12,33 +15,32 @@ import os
 import pwd
 import stat
 from collections.abc import Generator, Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 
 from msgspec.structs import replace
 
 from daemon.api.disks import DiskPage, DiskPiece, Position
+from daemon.api.volume_data import FileEntry
 from daemon.node.disk.layout import AllocLayout, kept_folders
+from daemon.node.volumes import files
+from daemon.node.volumes.files import DEPTH_MAX, Names
 from plugins import alloc_user, mounts
 from plugins.folder import Folder
-
-Names = tuple[bytes, ...]
 
 #: a page shares its connection with the node's heartbeats.
 PAGE_BYTES = 512 * 1024
 _PIECE_BYTES = 128 * 1024
 #: what a piece counts besides its name and data, which limits the files of a page.
 _FILE_BYTES = 256
-#: each level needs a file descriptor.
-DEPTH_MAX = 128
 
 
 def read_page(layout: AllocLayout, tasks: tuple[str, ...], start: Position) -> DiskPage:
     """The page that begins at this position. Raises: OSError."""
     pieces: list[DiskPiece] = []
     size = 0
-    with Folder.at(layout.root) as root, closing(_kept(root, tasks, start)) as found:
+    with Folder.at(layout.root) as root, closing(_pieces_from(root, tasks, start)) as remaining:
         user = alloc_user.recorded(root)
-        for piece in found:
+        for piece in remaining:
             if size >= PAGE_BYTES:
                 return DiskPage(pieces=tuple(pieces), next=piece.at, user=user)
             pieces.append(piece)
@@ -46,13 +48,30 @@ def read_page(layout: AllocLayout, tasks: tuple[str, ...], start: Position) -> D
     return DiskPage(pieces=tuple(pieces), user=user)
 
 
-def _kept(root: Folder, tasks: tuple[str, ...], start: Position) -> Generator[DiskPiece]:
-    for path in sorted(tuple(map(os.fsencode, each)) for each in kept_folders(tasks)):
-        place, name = map(os.fsdecode, path)
-        if path >= start.path[:2] and _has_folder(root, place):
-            with root.folder(place) as parent:
-                if _has_folder(parent, name):
-                    yield from _walk(parent, path, start)
+def _pieces_from(root: Folder, tasks: tuple[str, ...], start: Position) -> Generator[DiskPiece]:
+    """The contents of the folders that migrate, from `start` on."""
+
+    def may_enter(parent: Folder, folder: Folder, path: Names) -> bool:
+        if len(path) > DEPTH_MAX:
+            name = os.fsdecode(path[-1])
+            raise OSError(errno.ELOOP, f"directories are nested more than {DEPTH_MAX} deep", name)
+        if path == start.path:
+            return False  # earlier pages had its contents
+        # a volume that is still mounted is no part of the allocation
+        return mounts.mount_of(folder) == mounts.mount_of(parent)
+
+    # the writer sets a directory's mode and time when its piece arrives, so that must follow the contents
+    walk = files.Walk(start.path, may_enter, directories_last=True)
+    for path in sorted(tuple(map(os.fsencode, names)) for names in kept_folders(tasks)):
+        parent_name, name = map(os.fsdecode, path)
+        if path < start.path[:2] or not _has_folder(root, parent_name):
+            continue
+        with root.folder(parent_name) as parent:
+            if not _has_folder(parent, name):
+                continue
+            with closing(walk.entries(parent, name, path)) as entries:
+                for folder, entry in entries:
+                    yield from _pieces_of(folder, entry, start)
 
 
 def _has_folder(parent: Folder, name: str) -> bool:
@@ -61,36 +80,30 @@ def _has_folder(parent: Folder, name: str) -> bool:
     return False
 
 
-def _walk(parent: Folder, path: Names, start: Position) -> Iterator[DiskPiece]:
-    name = os.fsdecode(path[-1])
-    facts = parent.look(name)
+def _pieces_of(parent: Folder, entry: FileEntry, start: Position) -> Iterator[DiskPiece]:
+    """One piece for a directory or link, the parts of a regular file, and nothing for other types."""
     piece = DiskPiece(
-        at=Position(path=path),
-        mode=facts.st_mode,
-        uid=facts.st_uid,
-        gid=facts.st_gid,
-        mod_time_ns=facts.st_mtime_ns,
+        at=Position(path=entry.path),
+        mode=entry.mode,
+        uid=entry.uid,
+        gid=entry.gid,
+        mod_time_ns=entry.mtime_ns,
+        size=entry.size,
+        data=entry.link_target,
     )
-    if stat.S_ISLNK(facts.st_mode):
-        yield replace(piece, data=os.readlink(path[-1], dir_fd=parent.fd))
-    elif stat.S_ISREG(facts.st_mode):
-        with open(parent.file(name), "rb", buffering=0) as file:
-            offset = start.offset if path == start.path else 0
-            yield from _parts(file.fileno(), replace(piece, size=facts.st_size), offset)
-    elif stat.S_ISDIR(facts.st_mode):
-        if len(path) > DEPTH_MAX:
-            raise OSError(errno.ELOOP, f"directories are nested more than {DEPTH_MAX} deep", name)
-        with parent.folder(name) as folder:
-            # a volume that is still mounted is no part of the allocation
-            is_due = path != start.path and mounts.mount_of(folder) == mounts.mount_of(parent)
-            for inner in sorted(map(os.fsencode, folder.names())) if is_due else ():
-                if (*path, inner) >= start.path[: len(path) + 1]:
-                    yield from _walk(folder, (*path, inner), start)
+    if stat.S_ISDIR(entry.mode) or stat.S_ISLNK(entry.mode):
         yield piece
+    elif stat.S_ISREG(entry.mode):
+        offset = start.offset if entry.path == start.path else 0
+        with open(parent.file(os.fsdecode(entry.path[-1])), "rb", buffering=0) as file:
+            yield from _parts(file.fileno(), piece, offset)
 
 
 def _parts(fd: int, piece: DiskPiece, offset: int) -> Iterator[DiskPiece]:
-    """The last part ends at the file's size, and may be empty."""
+    """A file's data from `offset` on, without its holes.
+
+    The last part ends at the file's size, and may be empty.
+    """
     while True:
         try:
             offset = os.lseek(fd, offset, os.SEEK_DATA)
@@ -113,8 +126,8 @@ def write_page(layout: AllocLayout, page: DiskPage, uids: list[range]) -> None:
     with Folder.at(layout.root.parent) as allocs, allocs.make(layout.root.name, 0o700) as root:
         owners = _owners(layout, root, page.user, uids)
         for piece in page.pieces:
-            names = [os.fsdecode(each) for each in piece.at.path]
-            if not names or any(each in ("", ".", "..") or "/" in each for each in names):
+            names = [os.fsdecode(name) for name in piece.at.path]
+            if not names or not all(map(files.is_valid_name, piece.at.path)):
                 raise ValueError(f"{'/'.join(names)!r} is not a valid path in an allocation")
             with root.reach(names[:-1], make=0o700) as parent:
                 _write(parent, names[-1], piece, owners)
@@ -126,37 +139,46 @@ def _owners(layout: AllocLayout, root: Folder, user: int | None, uids: list[rang
     """Ids that change on the way: the allocation's own user may be that of another allocation here."""
     if user is None or os.geteuid() != 0:
         return {}
-    own = alloc_user.own_user(layout.root, uids) if user else None
-    if own is None:
+    if user == 0:  # the allocation has no user of its own
         alloc_user.share(root)
-    return {user: own or pwd.getpwnam(alloc_user.SHARED).pw_uid} if user else {}
+        return {}
+    new_user = alloc_user.own_user(layout.root, uids)
+    if new_user is None:
+        alloc_user.share(root)
+    return {user: new_user or pwd.getpwnam(alloc_user.SHARED).pw_uid}
+
+
+def _entry_of(piece: DiskPiece, owners: dict[int, int]) -> FileEntry:
+    """What this node creates for a piece."""
+    mode = piece.mode
+    if not (stat.S_ISDIR(mode) or stat.S_ISLNK(mode)):
+        # another node must not be able to put a device or a set-uid program of root here
+        mode = stat.S_IFREG | (mode & 0o777)
+    return FileEntry(
+        path=piece.at.path,
+        mode=mode,
+        uid=owners.get(piece.uid, piece.uid),
+        gid=owners.get(piece.gid, piece.gid),
+        size=piece.size,
+        mtime_ns=piece.mod_time_ns,
+        link_target=piece.data if stat.S_ISLNK(mode) else b"",
+    )
 
 
 def _write(parent: Folder, name: str, piece: DiskPiece, owners: dict[int, int]) -> None:
-    uid, gid = (owners.get(each, each) if os.geteuid() == 0 else -1 for each in (piece.uid, piece.gid))
-    if stat.S_ISLNK(piece.mode):
-        os.symlink(piece.data, name, dir_fd=parent.fd)
-        os.chown(name, uid, gid, dir_fd=parent.fd, follow_symlinks=False)
-        return
-    with ExitStack() as held:
-        if stat.S_ISDIR(piece.mode):
-            fd, mode = held.enter_context(parent.make(name, 0o700)).fd, stat.S_IMODE(piece.mode)
-        else:
-            file = held.enter_context(open(_opened(parent, name), "wb"))
-            file.seek(piece.at.offset)
-            file.write(piece.data)
-            if file.tell() < piece.size:
-                return
-            file.truncate(piece.size)
-            # without set-uid: another node must not be able to put a program of root here
-            fd, mode = file.fileno(), piece.mode & 0o777
-        os.fchown(fd, uid, gid)
-        os.fchmod(fd, mode)
-    os.utime(name, ns=(piece.mod_time_ns, piece.mod_time_ns), dir_fd=parent.fd, follow_symlinks=False)
-
-
-def _opened(parent: Folder, name: str) -> int:
-    try:
-        return parent.create(name, 0o600)
-    except FileExistsError:
-        return parent.file(name, os.O_WRONLY)
+    """Write one piece. A file gets its metadata with its last part."""
+    entry = _entry_of(piece, owners)
+    if stat.S_ISLNK(entry.mode):
+        files.create(parent, name, entry)
+        files.set_owner(parent, name, entry)
+    elif stat.S_ISDIR(entry.mode):
+        with parent.make(name, 0o700) as folder:
+            files.set_owner_mode_and_time(folder.fd, entry)
+    else:
+        with suppress(FileExistsError):  # from an earlier part
+            files.create(parent, name, entry)
+        with open(parent.file(name, os.O_WRONLY), "wb", buffering=0) as file:
+            files.write_at(file.fileno(), piece.data, piece.at.offset)
+            if piece.at.offset + len(piece.data) >= entry.size:
+                file.truncate(entry.size)
+                files.set_owner_mode_and_time(file.fileno(), entry)

@@ -21,9 +21,8 @@ from daemon.api.volume_data import FileEntry
 from daemon.fetch.compression import Damaged
 from daemon.fetch.tar_streams import PIECE_BYTES, TAR_END, extents, file_pieces, tar_entries, tar_pieces
 from daemon.model.base import NS_PER_S, decode, encode
-from daemon.node.disk.transfer import Names
 from daemon.node.volumes import files
-from daemon.node.volumes.files import IMPORTED, IMPORTING
+from daemon.node.volumes.files import IMPORTED, IMPORTING, Names
 from plugins import mounts
 from plugins.folder import Folder
 
@@ -49,17 +48,20 @@ def export(path: str, inner: str = "") -> Generator[bytes]:
         Folder.at(path) as volume,
         files.parent_of(volume, _names(inner.lstrip("/"))) as (above, last),
         above.folder(last) as root,
-        closing(files.walk(root)) as found,
+        closing(files.walk(root)) as entries,
     ):
-        for parent, entry in found:
+        for parent, entry in entries:
             info = _header(entry)
             if entry.inode in first_names:
-                info.type, info.linkname, info.size = tarfile.LNKTYPE, first_names[entry.inode], 0
+                info.type = tarfile.LNKTYPE
+                info.linkname = first_names[entry.inode]
+                info.size = 0
             if not info.size:
                 yield from tar_pieces(info, None)
-            elif (fd := files.open_listed(parent, os.fsdecode(entry.path[-1]), entry.inode)) is None:
-                continue
             else:
+                fd = files.open_listed(parent, os.fsdecode(entry.path[-1]), entry.inode)
+                if fd is None:
+                    continue
                 with os.fdopen(fd, "rb", buffering=0) as file:
                     yield from file_pieces(info, file)
             if entry.has_hard_links:
@@ -69,8 +71,11 @@ def export(path: str, inner: str = "") -> Generator[bytes]:
 
 def _header(entry: FileEntry) -> tarfile.TarInfo:
     info = tarfile.TarInfo(os.fsdecode(b"/".join((b".", *entry.path))))
-    info.type, info.mode, info.size = _TYPES[stat.S_IFMT(entry.mode)], stat.S_IMODE(entry.mode), entry.size
-    info.uid, info.gid, info.mtime = entry.uid, entry.gid, entry.mtime_ns // NS_PER_S
+    info.type = _TYPES[stat.S_IFMT(entry.mode)]
+    info.mode = stat.S_IMODE(entry.mode)
+    info.size = entry.size
+    info.uid, info.gid = entry.uid, entry.gid
+    info.mtime = entry.mtime_ns // NS_PER_S
     info.linkname = os.fsdecode(entry.link_target)
     info.devmajor, info.devminor = os.major(entry.device), os.minor(entry.device)
     info.pax_headers = {"mtime": f"{Decimal(entry.mtime_ns) / NS_PER_S:f}"} | {
@@ -100,22 +105,23 @@ def import_(path: str, archive: Iterable[bytes], *, is_restricted: bool) -> list
     with Folder.at(path) as root:
         if not files.is_empty(root):
             raise ValueError("the volume is not empty; import into a new volume")
-        own = files.describe(root, ".", ())
+        root_entry = files.describe(root, ".", ())
         try:
             with (
                 root.make(IMPORTING, 0o700) as private,
                 private.make(IMPORTED, 0o700) as top,
                 tempfile.TemporaryFile() as directories,
             ):
-                directories.write(encode(own).hex().encode() + b"\n")
+                _spool(directories, root_entry)
                 for info, content in tar_entries(archive):
-                    if (entry := _entry(info, dropped, is_restricted=is_restricted)) is not None:
-                        _unpack(top, entry, info, content)
-                        if info.isdir():
-                            directories.write(encode(entry).hex().encode() + b"\n")
+                    entry = _entry(info, dropped, is_restricted=is_restricted)
+                    if entry is None:
+                        continue
+                    _unpack(top, entry, info, content)
+                    if info.isdir():
+                        _spool(directories, entry)
                 # afterwards, because creating a file changes the time of its directory
-                directories.seek(0)
-                for entry in (decode(bytes.fromhex(line.decode()), FileEntry) for line in directories):
+                for entry in _spooled(directories):
                     with files.parent_of(top, entry.path) as (parent, name):
                         files.set_metadata(parent, name, entry)
                 mounts.sync(root)
@@ -127,15 +133,25 @@ def import_(path: str, archive: Iterable[bytes], *, is_restricted: bool) -> list
     return [f"{what} were left out ({count})" for what, count in dropped.items()]
 
 
+def _spool(file: IO[bytes], entry: FileEntry) -> None:
+    """Keep an entry in a file, so that memory does not grow with the archive."""
+    file.write(encode(entry).hex().encode() + b"\n")
+
+
+def _spooled(file: IO[bytes]) -> Iterator[FileEntry]:
+    file.seek(0)
+    for line in file:
+        yield decode(bytes.fromhex(line.decode()), FileEntry)
+
+
 def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool) -> FileEntry | None:
     """The entry without what must not be created; None if nothing is left of it."""
     kind = stat.S_IFREG if info.isreg() or info.islnk() else _MODES.get(info.type)
-    path, mode = _names(info.name), info.mode & 0o7777
-    if (
-        kind is None
-        or (not path and not info.isdir())
-        or os.fsdecode(b"".join(path[:1])) in (IMPORTING, IMPORTED)
-    ):
+    path = _names(info.name)
+    mode = info.mode & 0o7777
+    is_file_as_root = not path and not info.isdir()
+    has_reserved_name = bool(path) and os.fsdecode(path[0]) in (IMPORTING, IMPORTED)
+    if kind is None or is_file_as_root or has_reserved_name:
         raise Damaged(f"its member {files.shown(path)} has an unsupported type or name")
     if not (0 <= info.uid < 2**32 - 1 and 0 <= info.gid < 2**32 - 1):
         raise Damaged(f"the owner of {files.shown(path)} is out of range")
@@ -145,21 +161,22 @@ def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool)
     if is_restricted and not info.isdir() and mode & (stat.S_ISUID | stat.S_ISGID):
         dropped["setuid and setgid bits"] += 1
         mode &= ~(stat.S_ISUID | stat.S_ISGID)
+    allowed_xattrs = _PLAIN_XATTRS if is_restricted else _PLAIN_XATTRS + _PRIVILEGED_XATTRS
     xattrs = {}
     for key, value in info.pax_headers.items():
         name = _xattr_name(key)
-        if key.startswith(_XATTR) and name.startswith(
-            _PLAIN_XATTRS + (() if is_restricted else _PRIVILEGED_XATTRS)
-        ):
+        if key.startswith(_XATTR) and name.startswith(allowed_xattrs):
             xattrs[name] = value.encode(errors="surrogateescape")
         elif key.startswith((_XATTR, "SCHILY.acl.")):
             dropped["file capabilities or other extended attributes"] += 1
+    mtime_s = Decimal(info.pax_headers.get("mtime", info.mtime))
+    clamped_mtime_s = mtime_s.min(2**33).max(-(2**33))
     return FileEntry(
         path=path,
         mode=kind | mode,
         uid=info.uid,
         gid=info.gid,
-        mtime_ns=int(Decimal(info.pax_headers.get("mtime", info.mtime)).min(2**33).max(-(2**33)) * NS_PER_S),
+        mtime_ns=int(clamped_mtime_s * NS_PER_S),
         link_target=os.fsencode(info.linkname),
         device=os.makedev(info.devmajor, info.devminor) if info.ischr() or info.isblk() else 0,
         xattrs=xattrs,

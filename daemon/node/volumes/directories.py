@@ -13,7 +13,6 @@ from pathlib import Path
 from daemon.model.directories import Directory
 from daemon.model.errors import Conflict
 from daemon.model.wording import size
-from daemon.node.disk.transfer import DEPTH_MAX
 from daemon.node.volumes import files
 from plugins import mounts, syscalls
 from plugins.folder import Folder
@@ -26,7 +25,7 @@ _SPARE_BYTES = 256 << 20
 
 
 def look_at(path: str) -> Directory:
-    """Raises: OSError."""
+    """The identity of a directory, and whether it is empty. Raises: OSError."""
     if os.path.exists(path) and not os.path.isdir(path):
         return Directory("device", is_empty=False)
     with Folder.at(path) as root:
@@ -35,15 +34,17 @@ def look_at(path: str) -> Directory:
             identity += f":{os.fstat(root.fd).st_ino}:{birth_ns}"
     try:
         with os.scandir(path) as entries:
-            return Directory(
-                identity, all(each.name in (files.LOST_AND_FOUND, files.IMPORTING) for each in entries)
-            )
+            is_empty = all(entry.name in (files.LOST_AND_FOUND, files.IMPORTING) for entry in entries)
+            return Directory(identity, is_empty)
     except PermissionError:
         return Directory(identity, is_empty=False)
 
 
 def flush(path: str) -> str:
-    """Afterwards, the next write to each mapped page changes its file's times. Returns the real path."""
+    """Sync the directory's file system.
+
+    Afterwards, the next write to each mapped page changes its file's times. Returns the real path.
+    """
     with Folder.at(path) as root:
         mounts.sync(root)
     return os.path.realpath(path)
@@ -55,7 +56,7 @@ def mark_for_reading(path: str, since_ns: int) -> None:
     A write through a memory mapping changes no time while its page is dirty, as it may have been when restic read it.
     """
     with Folder.at(path) as root:
-        _mark_below(root, since_ns, DEPTH_MAX)
+        _mark_below(root, since_ns, files.DEPTH_MAX)
 
 
 def _mark_below(folder: Folder, since_ns: int, depth: int) -> None:
@@ -79,7 +80,10 @@ def _renew_ctime(folder: Folder, name: str) -> None:
 
 
 def require_room(needs: Mapping[str, tuple[int, int]]) -> None:
-    """`needs`: bytes and files by directory. Raises: Conflict, OSError."""
+    """Check that the disks have room for a restore.
+
+    `needs`: bytes and files by directory. Raises: Conflict, OSError.
+    """
     total: Counter[tuple[int, int]] = Counter()
     for path, (size_bytes, count) in needs.items():
         disk = os.statvfs(path)
@@ -106,11 +110,13 @@ def clear(path: str) -> str:
 
 
 def unwrap(path: str) -> None:
-    """A snapshot has the volume's directory as its only entry."""
+    """Move the restored files up into the volume. A snapshot has the volume's directory as its only entry."""
     with Folder.at(path) as root, root.folder(_RESTORING) as restored:
-        if len(names := restored.names()) != 1:
+        names = restored.names()
+        if len(names) != 1:
             raise ValueError("the snapshot is not the backup of a volume")
-        os.rename(names[0], unique := os.urandom(16).hex(), src_dir_fd=restored.fd, dst_dir_fd=root.fd)
+        unique = os.urandom(16).hex()
+        os.rename(names[0], unique, src_dir_fd=restored.fd, dst_dir_fd=root.fd)
         root.remove(_RESTORING)
         files.lift(root, unique)
 
@@ -122,7 +128,10 @@ def retarget_links(folder: str, root: str) -> None:
     """
     for parent, folders, names in os.walk(root):
         former_parent = os.path.join(folder, os.path.relpath(parent, root))
-        for link in filter(Path.is_symlink, (Path(parent, name) for name in (*folders, *names))):
+        for name in (*folders, *names):
+            link = Path(parent, name)
+            if not link.is_symlink():
+                continue
             text = os.readlink(link)
             target = os.path.normpath(os.path.join(former_parent, text))
             is_inside = Path(target).is_relative_to(folder)

@@ -1,18 +1,23 @@
-"""Lists and creates the files of a volume with all their metadata. No link is ever followed. Blocking."""
+"""Lists and creates the files of a volume or ephemeral disk with their metadata. No link is followed. Blocking."""
 
 from __future__ import annotations
 
 import errno
 import os
 import stat
-from collections.abc import Generator, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Generator, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
 
 from daemon.api.volume_data import FileEntry
-from daemon.node.disk.transfer import DEPTH_MAX, Names
 from plugins import mounts
 from plugins.folder import Folder, by_descriptor
 
+#: a path, as the names below some root.
+Names = tuple[bytes, ...]
+
+#: each level needs a file descriptor.
+DEPTH_MAX = 128
 #: the root of a new file system has it.
 LOST_AND_FOUND = "lost+found"
 #: the directory of an import, before and after its commit.
@@ -27,9 +32,15 @@ def shown(path: Names) -> str:
     return repr(b"/".join(path).decode(errors="replace")[:300] or ".")
 
 
+def is_valid_name(name: bytes) -> bool:
+    """Whether the name can only refer to an entry of its own directory."""
+    return name not in (b"", b".", b"..") and b"/" not in name
+
+
 def _check_path(path: Names, names: Names) -> None:
+    """Check the depth of a path, and these of its names. Raises: ValueError."""
     for name in names:
-        if name in (b"", b".", b"..") or b"/" in name:
+        if not is_valid_name(name):
             raise ValueError(f"the path {shown(path)} leaves the volume")
     if len(path) > DEPTH_MAX:
         raise ValueError(f"the path {shown(path)} is nested more than {DEPTH_MAX} deep")
@@ -50,18 +61,62 @@ class Parents(ExitStack):
     def __init__(self, root: Folder) -> None:
         super().__init__()
         self._root = root
-        self._last: tuple[Names, Folder] | None = None
+        self._parent: Folder | None = None
+        self._parent_path: Names = ()
 
     def of(self, path: Names) -> tuple[Folder, str]:
-        """The directory is valid until the next call."""
-        if path and self._last is not None and self._last[0] == path[:-1]:
+        """The directory that contains a path, and the last name.
+
+        The directory is valid until the next call.
+        """
+        if path and self._parent is not None and self._parent_path == path[:-1]:
             _check_path(path, path[-1:])
-            return self._last[1], os.fsdecode(path[-1])
-        self._last = None
+            return self._parent, os.fsdecode(path[-1])
+        self._parent = None
         self.close()
         parent, name = self.enter_context(parent_of(self._root, path))
-        self._last = path[:-1], parent
+        self._parent = parent
+        self._parent_path = path[:-1]
         return parent, name
+
+
+@dataclass(frozen=True)
+class Walk:
+    """A depth-first walk in the order of names, which can resume at any path."""
+
+    #: entries before it are skipped, except the directories that lead to it.
+    start: Names
+    #: given a directory's parent, the directory and its path: whether to list its contents. It may raise OSError.
+    may_enter: Callable[[Folder, Folder, Names], bool]
+    #: a directory comes after its contents, instead of before them.
+    directories_last: bool = False
+    with_xattrs: bool = False
+    #: a file that vanishes meanwhile is no error.
+    skips_vanished: bool = False
+
+    def entries(self, parent: Folder, name: str, path: Names) -> Generator[tuple[Folder, FileEntry]]:
+        """The entry `name`, whose path is `path`, and all below it, each with its directory. Raises: OSError."""
+        entry = describe(parent, name, path, with_xattrs=self.with_xattrs)
+        if not self.directories_last:
+            yield parent, entry
+        if stat.S_ISDIR(entry.mode):
+            with parent.folder(name) as folder:
+                if self.may_enter(parent, folder, path):
+                    yield from self._contents(folder, path)
+        if self.directories_last:
+            yield parent, entry
+
+    def _contents(self, folder: Folder, path: Names) -> Iterator[tuple[Folder, FileEntry]]:
+        depth = len(path)
+        leads_to_start = len(self.start) > depth and self.start[:depth] == path
+        first = self.start[depth] if leads_to_start else b""
+        names = [name for name in map(os.fsencode, folder.names()) if name >= first]
+        for name in sorted(names):
+            try:
+                yield from self.entries(folder, os.fsdecode(name), (*path, name))
+            except _VANISHED:
+                if not self.skips_vanished:
+                    raise
 
 
 def walk(root: Folder, after: Names | None = None) -> Generator[tuple[Folder, FileEntry]]:
@@ -69,28 +124,21 @@ def walk(root: Folder, after: Names | None = None) -> Generator[tuple[Folder, Fi
 
     Raises: OSError, but not for files that vanish meanwhile.
     """
-    if after is None:
-        yield root, describe(root, ".", ())
-    yield from _below(root, (), after or (), mounts.mount_of(root))
+    mount = mounts.mount_of(root)
 
+    def may_enter(_parent: Folder, folder: Folder, path: Names) -> bool:
+        if mounts.mount_of(folder) != mount:
+            raise OSError(errno.EXDEV, f"another file system is mounted at {shown(path)}; unmount it")
+        if len(path) >= DEPTH_MAX:
+            raise OSError(errno.ELOOP, f"directories are nested {DEPTH_MAX} deep at {shown(path)}")
+        return True
 
-def _below(folder: Folder, path: Names, after: Names, mount: str) -> Iterator[tuple[Folder, FileEntry]]:
-    if mounts.mount_of(folder) != mount:
-        raise OSError(errno.EXDEV, f"another file system is mounted at {shown(path)}; unmount it")
-    if len(path) >= DEPTH_MAX:
-        raise OSError(errno.ELOOP, f"directories are nested {DEPTH_MAX} deep at {shown(path)}")
-    first = after[len(path)] if after[: len(path)] == path and len(after) > len(path) else b""
-    for raw in sorted(each for each in map(os.fsencode, folder.names()) if each >= first):
-        name, inner = os.fsdecode(raw), (*path, raw)
-        try:
-            entry = describe(folder, name, inner)
-            if inner > after and not stat.S_ISSOCK(entry.mode):
-                yield folder, entry
-            if stat.S_ISDIR(entry.mode):
-                with folder.folder(name) as below:
-                    yield from _below(below, inner, after, mount)
-        except _VANISHED:
-            continue
+    volume = Walk(after or (), may_enter, with_xattrs=True, skips_vanished=True)
+    with closing(volume.entries(root, ".", ())) as entries:
+        for parent, entry in entries:
+            is_new = after is None or entry.path > after
+            if is_new and not stat.S_ISSOCK(entry.mode):
+                yield parent, entry
 
 
 def sizes(folder: Folder, depth: int = DEPTH_MAX) -> Generator[os.stat_result]:
@@ -111,8 +159,8 @@ def inode_of(facts: os.stat_result) -> str:
     return f"{facts.st_dev}:{facts.st_ino}"
 
 
-def describe(parent: Folder, name: str, path: Names) -> FileEntry:
-    """Raises: OSError."""
+def describe(parent: Folder, name: str, path: Names, *, with_xattrs: bool = True) -> FileEntry:
+    """Read the metadata of a file of any type. Raises: OSError."""
     facts = parent.look(name)
     return FileEntry(
         path=path,
@@ -126,7 +174,7 @@ def describe(parent: Folder, name: str, path: Names) -> FileEntry:
         has_hard_links=facts.st_nlink > 1 and not stat.S_ISDIR(facts.st_mode),
         link_target=os.readlink(os.fsencode(name), dir_fd=parent.fd) if stat.S_ISLNK(facts.st_mode) else b"",
         device=facts.st_rdev,
-        xattrs=_xattrs(f"{by_descriptor(parent.fd)}/{name}"),
+        xattrs=_xattrs(f"{by_descriptor(parent.fd)}/{name}") if with_xattrs else {},
     )
 
 
@@ -176,13 +224,18 @@ def link(root: Folder, existing: Names, parent: Folder, name: str) -> None:
         os.link(first, name, src_dir_fd=source.fd, dst_dir_fd=parent.fd, follow_symlinks=False)
 
 
+def set_owner(parent: Folder, name: str, entry: FileEntry) -> None:
+    """Give a file the entry's owner. An agent without root keeps its own user as the owner."""
+    if os.geteuid() == 0:
+        os.chown(name, entry.uid, entry.gid, dir_fd=parent.fd, follow_symlinks=False)
+
+
 def set_metadata(parent: Folder, name: str, entry: FileEntry) -> None:
-    """For a file that no task can replace meanwhile. An agent without root keeps its own user as the owner."""
+    """Set the owner, extended attributes, mode and time of a file that no task can replace meanwhile."""
     if stat.S_IFMT(parent.look(name).st_mode) != stat.S_IFMT(entry.mode):
         raise ValueError(f"{shown(entry.path)} is listed twice, with different types")
     # first, because it clears setuid bits and capabilities
-    if os.geteuid() == 0:
-        os.chown(name, entry.uid, entry.gid, dir_fd=parent.fd, follow_symlinks=False)
+    set_owner(parent, name, entry)
     path = f"{by_descriptor(parent.fd)}/{name}"
     present = _xattrs(path)
     for key in present.keys() - entry.xattrs.keys():
@@ -206,18 +259,24 @@ def set_plain_metadata(fd: int, entry: FileEntry) -> bool:
             return False
     except OSError:
         return False
+    set_owner_mode_and_time(fd, entry)
+    return True
+
+
+def set_owner_mode_and_time(fd: int, entry: FileEntry) -> None:
+    """Set all metadata of an open file or directory, except its extended attributes."""
     if os.geteuid() == 0:
         os.fchown(fd, entry.uid, entry.gid)
     os.fchmod(fd, stat.S_IMODE(entry.mode))
     os.utime(fd, ns=(entry.mtime_ns, entry.mtime_ns))  # path: none, a descriptor
-    return True
 
 
 def write_at(fd: int, data: bytes, offset: int) -> None:
     """Write all of the data: on a disk that fills up, one call writes only a part."""
     while data:
         written = os.pwrite(fd, data, offset)
-        data, offset = data[written:], offset + written
+        data = data[written:]
+        offset += written
 
 
 def is_empty(root: Folder) -> bool:
@@ -228,15 +287,15 @@ def lift(root: Folder, name: str) -> None:
     """Move the contents of a directory up into `root`, which also gets its metadata. It can be repeated."""
     entry = describe(root, name, ())
     with root.folder(name) as inner:
-        for each in inner.names():
-            mode = inner.look(each).st_mode
+        for child in inner.names():
+            mode = inner.look(child).st_mode
             # only root can move a directory that it may not write to
             is_locked = os.geteuid() != 0 and stat.S_ISDIR(mode) and not mode & stat.S_IWUSR
             if is_locked:
-                os.chmod(each, mode | stat.S_IWUSR, dir_fd=inner.fd)
-            os.rename(each, each, src_dir_fd=inner.fd, dst_dir_fd=root.fd)
+                os.chmod(child, mode | stat.S_IWUSR, dir_fd=inner.fd)
+            os.rename(child, child, src_dir_fd=inner.fd, dst_dir_fd=root.fd)
             if is_locked:
-                os.chmod(each, mode, dir_fd=root.fd)
+                os.chmod(child, mode, dir_fd=root.fd)
     set_metadata(root, ".", entry)
     os.rmdir(name, dir_fd=root.fd)
     os.utime(root.fd, ns=(entry.mtime_ns, entry.mtime_ns))

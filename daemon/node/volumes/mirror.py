@@ -35,8 +35,8 @@ from daemon.api.volume_data import (
     RangeData,
 )
 from daemon.model.base import NS_PER_S, decode, encode
-from daemon.node.disk.transfer import Names
 from daemon.node.volumes import files
+from daemon.node.volumes.files import Names
 from plugins import mounts
 from plugins.folder import Folder
 
@@ -63,6 +63,7 @@ _TURN_S = 1.0
 
 @contextmanager
 def _in_turn(*, is_small_work: bool = True) -> Iterator[None]:
+    """Let one thread at a time do work with many short system calls, but wait only briefly for the turn."""
     has_turn = is_small_work and _SMALL_WORK.acquire(timeout=_TURN_S)
     try:
         yield
@@ -76,6 +77,7 @@ def _digest(block: bytes) -> bytes:
 
 
 def _blocks(fd: int, part: FileRange) -> Iterator[tuple[int, bytes]]:
+    """The blocks of a range, with their offsets in the file."""
     end = part.offset + part.length
     for start in range(part.offset, end, _READ_BYTES):
         data = os.pread(fd, min(_READ_BYTES, end - start), start)
@@ -87,7 +89,10 @@ def _blocks(fd: int, part: FileRange) -> Iterator[tuple[int, bytes]]:
 
 
 def answer(path: str, query: FileQuery) -> FilePage:
-    """Raises: OSError; ValueError for a path that leaves the volume."""
+    """List a page of files, or return the blocks that differ in the query's ranges.
+
+    Raises: OSError; ValueError for a path that leaves the volume.
+    """
     with Folder.at(path) as root:
         if query.ranges:
             with _in_turn(is_small_work=len(query.ranges) > _MANY_RANGES), files.Parents(root) as parents:
@@ -95,20 +100,24 @@ def answer(path: str, query: FileQuery) -> FilePage:
         page = _survey(root) if query.surveys else FilePage()
         entries = []
         size = 0
-        with _in_turn(), closing(files.walk(root, query.after)) as found:
-            for _, entry in found:
+        with _in_turn(), closing(files.walk(root, query.after)) as listing:
+            for _, entry in listing:
                 entries.append(entry)
-                if (size := size + len(encode(entry))) >= PAGE_BYTES:
+                size += len(encode(entry))
+                if size >= PAGE_BYTES:
                     break
         return replace(page, entries=tuple(entries))
 
 
 def _survey(root: Folder) -> FilePage:
-    settled_ns, total, on_disk = time.time_ns() - TICK_NS, 0, 0
+    """Flush the volume, and add up the sizes of its files."""
+    settled_ns = time.time_ns() - TICK_NS
+    total = 0
+    on_disk = 0
     mounts.sync(root)
     until_s = time.monotonic() + _SURVEY_S
-    with closing(files.sizes(root)) as found:
-        for facts in found:
+    with closing(files.sizes(root)) as sizes:
+        for facts in sizes:
             if time.monotonic() > until_s:
                 break
             total += facts.st_size
@@ -117,6 +126,7 @@ def _survey(root: Folder) -> FilePage:
 
 
 def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator[RangeData]:
+    """For each range, the blocks that the destination lacks, until a page is full."""
     room = PAGE_BYTES
     for part in parts:
         try:
@@ -126,20 +136,30 @@ def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator
         if fd is None:
             yield RangeData(length=part.length, is_gone=True)
             continue
-        blocks, length = [], part.length
+        blocks = []
+        length = part.length
         try:
-            for offset, block in _blocks(fd, part) if part.digests or _has_data(fd, part) else ():
-                at = (offset - part.offset) // BLOCK_BYTES * _DIGEST_BYTES
-                if _differs(block, part.digests[at : at + _DIGEST_BYTES]):
-                    blocks.append((offset, block))
-                    if (room := room - len(block)) <= 0:
-                        length = min(length, offset + BLOCK_BYTES - part.offset)
-                        break
+            for offset, block in _changed_blocks(fd, part):
+                blocks.append((offset, block))
+                room -= len(block)
+                if room <= 0:
+                    length = min(length, offset + BLOCK_BYTES - part.offset)
+                    break
         finally:
             os.close(fd)
         yield RangeData(length=length, blocks=tuple(blocks))
         if room <= 0:
             return
+
+
+def _changed_blocks(fd: int, part: FileRange) -> Iterator[tuple[int, bytes]]:
+    """The blocks that do not match the range's digests, with their offsets."""
+    if not part.digests and not _has_data(fd, part):
+        return  # a hole on both sides
+    for offset, block in _blocks(fd, part):
+        at = (offset - part.offset) // BLOCK_BYTES * _DIGEST_BYTES
+        if _differs(block, part.digests[at : at + _DIGEST_BYTES]):
+            yield offset, block
 
 
 def _has_data(fd: int, part: FileRange) -> bool:
@@ -162,7 +182,8 @@ def batches(entries: Iterable[FileEntry]) -> Iterator[list[FileRange]]:
             length = min(RANGE_BYTES, entry.size - offset)
             if len(batch) == RANGES_MAX or size + length > RANGE_BYTES:
                 yield batch
-                batch, size = [], 0
+                batch = []
+                size = 0
             batch.append(FileRange(path=entry.path, inode=entry.inode, offset=offset, length=length))
             size += length
     if batch:
@@ -182,9 +203,9 @@ class Mirror:
             CREATE TABLE files (path BLOB PRIMARY KEY, pass INT, version TEXT, directory BLOB) WITHOUT ROWID;
             CREATE TABLE inodes (inode TEXT PRIMARY KEY, path BLOB) WITHOUT ROWID;
         """)
-        # and not by a call: a thread of a cancelled step may still use them
-        for each in (self._index, self._root):
-            weakref.finalize(self, each.close)
+        # closed by the garbage collector, because a thread of a cancelled step may still use them
+        weakref.finalize(self, self._index.close)
+        weakref.finalize(self, self._root.close)
         self._pass = 0
         self._settled_ns = 0
         self._gone: set[Names] = set()
@@ -195,54 +216,62 @@ class Mirror:
         self._complete: set[Names] = set()
 
     def begin(self, first: FilePage) -> None:
-        """Raises: OSError, if an empty directory has no room for the volume."""
+        """Begin a pass. Raises: OSError, if an empty directory has no room for the volume."""
         disk = os.statvfs(self._root.fd)
-        if files.is_empty(self._root) and (lacking := first.disk_bytes - disk.f_bavail * disk.f_frsize) > 0:
+        lacking = first.disk_bytes - disk.f_bavail * disk.f_frsize
+        if files.is_empty(self._root) and lacking > 0:
             raise OSError(
                 errno.ENOSPC, f"the destination needs {(lacking >> 20) + 1} MB more of free disk space"
             )
-        self._pass, self._settled_ns = self._pass + 1, first.settled_ns
+        self._pass += 1
+        self._settled_ns = first.settled_ns
         self._index.execute("DELETE FROM inodes")
 
     def prepare(self, entries: Sequence[FileEntry]) -> list[FileEntry]:
         """Create the entries with their sizes. Returns those that need contents and metadata."""
-        self._new, self._complete = {}, set()
+        self._new = {}
+        self._complete = set()
         keys = [b"/".join(entry.path) for entry in entries]
         versions = self._versions(keys)
-        wanted, rows = [], []
+        wanted = []
+        rows = []
         with files.Parents(self._root) as parents:
             for key, entry in zip(keys, entries, strict=True):
                 version = versions.get(key)
                 is_known = version == _version(entry)
                 is_plain = stat.S_ISREG(entry.mode) and not entry.has_hard_links
-                if is_plain and version is None and self._began_empty and 0 < entry.size <= _READ_BYTES:
+                is_absent = version is None and self._began_empty
+                is_up_to_date = False
+                if is_plain and is_known:
+                    is_up_to_date = True
+                elif is_plain and is_absent and 0 < entry.size <= _READ_BYTES:
                     self._new[entry.path] = entry
                     wanted.append(entry)
                 elif entry.has_hard_links and self._link(*parents.of(entry.path), entry):
-                    version = ""
-                elif not (is_plain and is_known) and self._make(
-                    *parents.of(entry.path), entry, is_known=is_known
-                ):
+                    pass  # the file's first name gets the contents
+                elif self._make(*parents.of(entry.path), entry, is_known=is_known):
                     wanted.append(entry)
-                    version = ""
+                else:
+                    is_up_to_date = is_known
                 directory = encode(entry) if stat.S_ISDIR(entry.mode) else None
-                rows.append((key, self._pass, version if is_known else "", directory))
+                rows.append((key, self._pass, version if is_up_to_date else "", directory))
         self._index.executemany("REPLACE INTO files VALUES (?, ?, ?, ?)", rows)
         return wanted
 
     def _versions(self, keys: Sequence[bytes]) -> dict[bytes, str]:
         """By path, what earlier passes have copied. Paths that the index lacks are left out."""
-        found: dict[bytes, str] = {}
+        versions: dict[bytes, str] = {}
         for start in range(0, len(keys), _KEYS_MAX):
-            some = keys[start : start + _KEYS_MAX]
-            query = f"SELECT path, version FROM files WHERE path IN ({','.join('?' * len(some))})"  # noqa: S608
-            found.update(self._index.execute(query, some))
-        return found
+            batch = keys[start : start + _KEYS_MAX]
+            query = f"SELECT path, version FROM files WHERE path IN ({','.join('?' * len(batch))})"  # noqa: S608
+            versions.update(self._index.execute(query, batch))
+        return versions
 
     def _link(self, parent: Folder, name: str, entry: FileEntry) -> bool:
         """Make it a hard link, unless this is the first name of its file."""
         key = b"/".join(entry.path)
-        if (first := self._first_path(f"theirs {entry.inode}", key)) == key:
+        first = self._first_path(f"theirs {entry.inode}", key)
+        if first == key:
             return False
         with suppress(FileNotFoundError):
             parent.remove(name)
@@ -250,15 +279,15 @@ class Mirror:
         return True
 
     def _first_path(self, inode: str, path: bytes) -> bytes:
+        """The path under which this pass has first seen the inode; `path` itself, if it has not."""
         self._index.execute("INSERT OR IGNORE INTO inodes VALUES (?, ?)", (inode, path))
         return bytes(self._index.execute("SELECT path FROM inodes WHERE inode = ?", (inode,)).fetchone()[0])
 
     def _make(self, parent: Folder, name: str, entry: FileEntry, *, is_known: bool) -> bool:
-        key, is_directory, is_regular = (
-            b"/".join(entry.path),
-            stat.S_ISDIR(entry.mode),
-            stat.S_ISREG(entry.mode),
-        )
+        """Create the entry, or reuse what is there. Returns whether it needs contents and metadata."""
+        key = b"/".join(entry.path)
+        is_directory = stat.S_ISDIR(entry.mode)
+        is_regular = stat.S_ISREG(entry.mode)
         try:
             facts = parent.look(name)
         except FileNotFoundError:
@@ -268,11 +297,9 @@ class Mirror:
             is_shared = (
                 is_regular and facts.st_nlink > 1 and self._first_path(f"ours {facts.st_ino}", key) != key
             )
-            if (
-                is_shared
-                or stat.S_IFMT(facts.st_mode) != stat.S_IFMT(entry.mode)
-                or not (is_directory or is_regular)
-            ):
+            has_same_type = stat.S_IFMT(facts.st_mode) == stat.S_IFMT(entry.mode)
+            is_reusable = has_same_type and (is_directory or is_regular) and not is_shared
+            if not is_reusable:
                 parent.remove(name)
                 files.create(parent, name, entry)
             elif is_regular and is_known:
@@ -286,18 +313,18 @@ class Mirror:
 
     def with_digests(self, parts: Sequence[FileRange]) -> list[FileRange]:
         """The ranges with the digests of what this directory has."""
-        found = []
+        ranges = []
         for part in parts:
             if part.path in self._new:
-                found.append(part)
+                ranges.append(part)
                 continue
             with (
                 files.parent_of(self._root, part.path) as (parent, name),
                 open(parent.file(name), "rb", buffering=0) as file,
             ):
                 blocks = _blocks(file.fileno(), part) if _has_data(file.fileno(), part) else ()
-                found.append(replace(part, digests=b"".join(_digest(block) for _, block in blocks)))
-        return found
+                ranges.append(replace(part, digests=b"".join(_digest(block) for _, block in blocks)))
+        return ranges
 
     def write(self, parts: Sequence[FileRange], answers: Sequence[RangeData]) -> list[FileRange]:
         """Write the blocks of a response. Returns the ranges that it has not covered."""
@@ -321,6 +348,7 @@ class Mirror:
         return [*rest, *parts[len(answers) :]]
 
     def _write_range(self, parent: Folder, name: str, part: FileRange, data: RangeData) -> None:
+        """Write the blocks of one range. A small new file is also created, and finished if it is complete."""
         if data.is_gone:
             self._gone.add(part.path)
         new = self._new.pop(part.path, None)
@@ -348,10 +376,10 @@ class Mirror:
             for entry in entries:
                 if entry.path not in self._complete:
                     files.set_metadata(*parents.of(entry.path), entry)
-        settled = (each for each in entries if each.ctime_ns < self._settled_ns and each.path not in gone)
+        settled = (entry for entry in entries if entry.ctime_ns < self._settled_ns and entry.path not in gone)
         self._index.executemany(
             "UPDATE files SET version = ? WHERE path = ?",
-            [(_version(each), b"/".join(each.path)) for each in settled],
+            [(_version(entry), b"/".join(entry.path)) for entry in settled],
         )
 
     def end(self, *, is_final: bool) -> None:
@@ -379,7 +407,10 @@ def _version(entry: FileEntry) -> str:
 
 
 def _differs(block: bytes, remote_digest: bytes) -> bool:
-    """Without a digest, the other side has a hole there."""
+    """Whether the destination has other data than this block.
+
+    Without a digest, the other side has a hole there.
+    """
     if remote_digest:
         return _digest(block) != remote_digest
     return not _ZEROS.startswith(block)

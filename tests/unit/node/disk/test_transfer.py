@@ -16,6 +16,7 @@ from daemon.model.policies import EphemeralDisk
 from daemon.node import migration
 from daemon.node.disk import transfer
 from daemon.node.disk.layout import AllocLayout
+from plugins.folder import Folder
 from tests.support.allocdirs import copied, old
 from tests.support.nodekit import Server, call_node, make_agent, make_job, running, until
 
@@ -71,6 +72,36 @@ def test_a_link_in_the_place_of_a_kept_folder_is_not_followed(old, tmp_path):
     old.data.rename(old.root / "aside")
     old.data.symlink_to(old.secrets("web"))
     assert not os.path.lexists(copied(old, tmp_path).data)
+
+
+def test_pieces_come_in_the_order_that_released_agents_expect(old):
+    (old.data / "a").mkdir()
+    (old.data / "a/inner").touch()
+    (old.data / "a.b").symlink_to("a")
+    pieces = transfer.read_page(old, (), Position()).pieces
+    assert [b"/".join(piece.at.path[2:]) for piece in pieces] == [b"a/inner", b"a", b"a.b", b"file", b""]
+    for number, piece in enumerate(pieces):
+        assert transfer.read_page(old, (), piece.at).pieces == pieces[number:]
+
+
+@pytest.mark.parametrize("kind", [stat.S_IFREG, stat.S_IFCHR, stat.S_IFBLK, stat.S_IFIFO])
+def test_no_page_creates_a_special_file_or_a_setuid_program(tmp_path, kind):
+    page = DiskPage(pieces=(DiskPiece(at=Position(path=(b"x",)), mode=kind | 0o6755),))
+    transfer.write_page(AllocLayout(tmp_path, "new"), page, [])
+    assert (tmp_path / "new/x").lstat().st_mode == stat.S_IFREG | 0o755
+
+
+def test_a_file_that_vanishes_fails_the_page(old, monkeypatch):
+    monkeypatch.setattr(Folder, "names", lambda folder: ["vanished"])
+    with pytest.raises(FileNotFoundError):
+        transfer.read_page(old, (), Position())
+
+
+def test_a_file_in_the_deepest_allowed_directory_arrives(old, tmp_path):
+    names = "d" * (transfer.DEPTH_MAX - 2)
+    old.data.joinpath(*names).mkdir(parents=True)
+    old.data.joinpath(*names, "file").write_text("deep")
+    assert copied(old, tmp_path).data.joinpath(*names, "file").read_text() == "deep"
 
 
 def test_endless_nesting_is_an_error(old, tmp_path):
