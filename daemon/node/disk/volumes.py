@@ -53,7 +53,7 @@ def volume_mounts(
     `index` is the allocation's number. A volume with `per_alloc` has it in its source: `data[3]`. `csi`: the ids
     of the allocation's CSI volumes.
     """
-    found = []
+    wanted = []
     for mount in task.volume_mounts:
         request = group.volumes.get(mount.volume)
         if request is None:
@@ -71,8 +71,8 @@ def volume_mounts(
             raise DriverError(
                 f"host volume {source!r} is at {volume.path}, which is not a directory on this node"
             )
-        found.append(_mount(mount, volume, request, interpolator))
-    return tuple(found)
+        wanted.append(_mount(mount, volume, request, interpolator))
+    return tuple(wanted)
 
 
 def csi_mounts(
@@ -86,12 +86,15 @@ def csi_mounts(
     """The mounts of CSI volumes that a task requests. `paths`: where their plugins have mounted them."""
     # a flag makes it a bind mount: only the agent's user could follow a link
     flags = ("nodev",) if not of_driver.mounts and mounts.can_mount() else ()
-    return tuple(
-        replace(_mount(each, HostVolume(name=each.volume, path=path), request, interpolator), flags=flags)
-        for each in task.volume_mounts
-        if (request := group.volumes[each.volume]).type == "csi"
-        and (path := paths.get(source_of(request, index)))
-    )
+    wanted = []
+    for mount in task.volume_mounts:
+        request = group.volumes[mount.volume]
+        if request.type != "csi":
+            continue
+        if path := paths.get(source_of(request, index)):
+            volume = HostVolume(name=mount.volume, path=path)
+            wanted.append(replace(_mount(mount, volume, request, interpolator), flags=flags))
+    return tuple(wanted)
 
 
 def _mount(
@@ -105,7 +108,7 @@ def _mount(
         task_path=interpolator.text(mount.destination),
         read_only=volume.read_only or request.read_only or mount.read_only or "ro" in request.mount_flags,
         # a request of the type `csi` may have flags that only its storage knows
-        flags=tuple(each for each in request.mount_flags if each in MOUNT_FLAGS and each not in ("ro", "rw")),
+        flags=tuple(flag for flag in request.mount_flags if flag in MOUNT_FLAGS and flag not in ("ro", "rw")),
         propagation=propagation,
         populate=mount.populate,
         subpath=mount.subpath,
@@ -138,6 +141,7 @@ def show(
 
 
 def _staged(mount: Mount, task_dir: Path, number: int) -> Mount:
+    """Bind the volume with its flags in the task's `private` directory, from where the driver mounts it."""
     name = f"volume-{number}"
     with Folder.at(task_dir.parent) as root, root.reach((task_dir.name, "private")) as private:
         _bind(mount, private, name)
@@ -161,6 +165,7 @@ def _parent(folder: Folder, parts: list[str], destination: str) -> Folder:
 
 
 def _link(mount: Mount, parent: Folder, name: str) -> None:
+    """Make `name` a symbolic link to the volume. A link to another place is replaced."""
     try:
         if os.readlink(name, dir_fd=parent.fd) == mount.host_path:
             return
@@ -177,6 +182,7 @@ def _link(mount: Mount, parent: Folder, name: str) -> None:
 
 
 def _bind(mount: Mount, parent: Folder, name: str) -> None:
+    """Bind-mount the volume at `name`, unless it is mounted there already."""
     try:
         with parent.make(name, 0o755) as target:
             if mounts.mount_of(target) != mounts.mount_of(parent):

@@ -40,7 +40,7 @@ class VolumeEndpoints:
 
     @handles(api.CHECK_SEED)
     async def check_seed(self, request: api.NodeVolumeRequest, call: Call) -> api.SeedResponse:
-        """ClientVolume.CheckSeed."""
+        """ClientVolume.CheckSeed: the files in which a job's seed conflicts with the volume's data."""
         from daemon.node.volumes import seeded
 
         def compare(path: str) -> list[str]:
@@ -71,13 +71,16 @@ class VolumeEndpoints:
 
     @handles(api.WRITE_ARCHIVE)
     async def import_(self, request: api.NodeVolumeRequest, call: Call) -> None:
-        """ClientVolume.Import."""
+        """ClientVolume.Import: unpack the stream's frames in a thread, and respond with the warnings."""
         from daemon.node.volumes.archives import import_
 
         loop = asyncio.get_running_loop()
 
+        def next_frame() -> bytes:
+            return asyncio.run_coroutine_threadsafe(_frame(call.stream), loop).result()
+
         def unpack(path: str) -> list[str]:
-            frames = iter(lambda: asyncio.run_coroutine_threadsafe(_frame(call.stream), loop).result(), b"")
+            frames = iter(next_frame, b"")
             with _explained("nothing was imported"):
                 return import_(path, frames, is_restricted=request.is_restricted)
 
@@ -89,10 +92,11 @@ class VolumeEndpoints:
                     warnings = await asyncio.shield(work)
                 except asyncio.CancelledError:
                     call.stream.finish(Unavailable("the import was interrupted"))
+                    # the volume stays locked until the thread has cleaned up
                     while not work.done():
                         with suppress(asyncio.CancelledError):
                             await asyncio.wait([work])
-                    work.exception()
+                    work.exception()  # retrieved, so that asyncio does not log it
                     raise
         await call.stream.send("\n".join(warnings).encode())
 

@@ -18,21 +18,25 @@ _ACTION_LOG = "backup-action.log"
 
 
 async def run_action(site: Site, volumes: Sequence[DynamicVolume], name: str) -> None:
-    """In each task that has it, and whose group uses one of the volumes. Raises: Conflict, DriverError."""
+    """Run the action in each task that has it, and whose group uses one of the volumes.
+
+    Raises: Conflict, DriverError.
+    """
     if site.config.client.disable_remote_exec:
         raise Conflict(
             "`before` cannot run, because the agent has client.disable_remote_exec; use stop_tasks"
         )
-    having = [
+    tasks = [
         (runner, task.name)
         for runner in site.users_of(volumes)
         for task in runner.placed.group.tasks
-        if not runner.is_leaving and any(each.name == name for each in task.actions)
+        if not runner.is_leaving and any(action.name == name for action in task.actions)
     ]
-    if not having:
+    if not tasks:
         raise Conflict(f'no running task that uses the volume has the action "{name}"')
-    for runner, task in having:
-        (running, task_id), output = runner.running(task), OutputTail()
+    for runner, task in tasks:
+        running, task_id = runner.running(task)
+        output = OutputTail()
         try:
             async with asyncio.timeout(ACTION_S):
                 ended = await running.driver().exec(task_id, running.action(name), tty=False, io=output)
@@ -42,9 +46,12 @@ async def run_action(site: Site, volumes: Sequence[DynamicVolume], name: str) ->
             # not in the error, because the readers of a volume may not be allowed to see logs
             with suppress(OSError), Folder.at(runner.layout.root) as root, root.folder("alloc") as shared:
                 await in_thread(shared.write, _ACTION_LOG, output.data)
-            how = ended.error or (
-                f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
-            )
+            if ended.error:
+                how = ended.error
+            elif ended.signal:
+                how = f"signal {ended.signal}"
+            else:
+                how = f"exit code {ended.exit_code}"
             raise Conflict(
                 f'the action "{name}" failed with {how}; `encamp alloc fs {runner.placed.alloc.id[:8]} '
                 f"alloc/{_ACTION_LOG}` shows its last output"

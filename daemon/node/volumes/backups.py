@@ -69,13 +69,18 @@ class Backups:
         self.warnings: list[str] = []
 
     async def perform(self, step: Step, orders: Sequence[RepositoryOrder]) -> None:
-        """Raises: EncampError, DriverError, OSError, ValueError."""
-        self.listings, self.warnings = {}, list(self._lasting_warnings)
+        """Perform a step for the volumes of these orders.
+
+        Raises: EncampError, DriverError, OSError, ValueError.
+        """
+        self.listings = {}
+        self.warnings = list(self._lasting_warnings)
         for order in orders:
             restic = Restic(order.access, self._site.config.state_path / "restic")
             record = self._volumes.record(order.storage_id)
             member = self._members.setdefault(order.storage_id, _Member(record, order, restic))
-            member.order, member.restic = order, restic
+            member.order = order
+            member.restic = restic
         if step in (Step.PAUSED_BACKUP, Step.OFFLINE_BACKUP, Step.RESTORE) or record.copy_of:
             # stopped jobs and restores do not wait for other backups
             await self._perform(step)
@@ -106,6 +111,7 @@ class Backups:
                 await self._restore()
 
     async def _each(self, work: Callable[[_Member], Awaitable[None]]) -> None:
+        """Do the work for all volumes, a few at a time."""
         members = iter(self._members.values())
 
         async def take_turns() -> None:
@@ -143,13 +149,18 @@ class Backups:
         self.warnings += warnings
 
     def _written_subpaths(self, record: DynamicVolume) -> set[str]:
-        found = set()
-        for group in (user.placed.group for user in self._site.users(record)):
-            mounts = (mount for task in group.tasks for mount in task.volume_mounts if not mount.read_only)
-            found |= {mount.subpath for mount in mounts if group.volumes[mount.volume].source == record.name}
-        return found - {""}
+        """The subpaths of the volume that tasks mount writable."""
+        subpaths = set()
+        for user in self._site.users(record):
+            group = user.placed.group
+            for task in group.tasks:
+                for mount in task.volume_mounts:
+                    if not mount.read_only and group.volumes[mount.volume].source == record.name:
+                        subpaths.add(mount.subpath)
+        return subpaths - {""}
 
     async def _prepare(self, member: _Member) -> None:
+        """Create the repository if it is missing. An existing one is checked before tasks are paused for it."""
         path = await self._path(member)
         if subpaths := self._written_subpaths(member.record):
             self._warn_of_snapshot(await asyncio.to_thread(_links_out_of, path, subpaths))
@@ -159,7 +170,10 @@ class Backups:
             await member.restic.check(with_cache=member.order.checks_with_cache)
 
     async def _run_actions(self) -> None:
-        """An action that several volumes name runs once. An offline backup of an unused volume needs none."""
+        """Run the `before` actions of the volumes.
+
+        An action that several volumes name runs once. An offline backup of an unused volume needs none.
+        """
         is_offline = Step.BACKUP not in self._operation.steps
         by_action: dict[str, list[DynamicVolume]] = {}
         for member in self._members.values():
@@ -179,6 +193,7 @@ class Backups:
         return parent.id
 
     async def _first_pass(self, member: _Member) -> None:
+        """Upload while the tasks still run, so that little is left for the pause."""
         now_s = asyncio.get_running_loop().time
         for _ in range(_PASSES_MAX):
             began_s = now_s()
@@ -211,15 +226,20 @@ class Backups:
             raise
 
     async def _forget_stored(self, member: _Member) -> None:
-        """Without its partners it is of little use, and could displace a snapshot that has some."""
+        """Remove the volume's new snapshot, after the backup of the set has failed.
+
+        Alone it is of little use, and could displace a snapshot of a complete set.
+        """
         if member.stored is not None and not member.order.append_only:
             with suppress(ResticError):
                 await member.restic.forget([member.stored.id])
 
     async def _back_up(self, step: Step, member: _Member) -> None:
-        path, tags = await self._path(member), list(member.order.tags)
+        path = await self._path(member)
+        tags = list(member.order.tags)
         if step is Step.PAUSED_BACKUP:
-            path, parent = await asyncio.to_thread(os.path.realpath, path), member.first_pass
+            path = await asyncio.to_thread(os.path.realpath, path)
+            parent = member.first_pass
             tags.append(PAUSED)
         else:
             path = await asyncio.to_thread(directories.flush, path)
@@ -238,15 +258,18 @@ class Backups:
             raise Conflict(f"a snapshot was stored, but it may be unusable: {error}") from None
 
     async def _prune(self, member: _Member) -> None:
-        """An empty volume may be a disk that is not mounted, and its snapshot must not displace those with data."""
+        """Remove the first pass and, unless the volume is empty, the expired snapshots.
+
+        An empty volume may be a disk that is not mounted, and its snapshot must not displace those with data.
+        """
         order = member.order
         if member.first_pass and not order.append_only:
             try:
                 await member.restic.forget_uploads(order.cluster)
             except ResticError as error:
                 log.warning("the first pass of volume %s was not removed: %s", member.record.name, error)
-        found = await asyncio.to_thread(directories.look_at, await self._path(member))
-        if not found.is_empty and not order.append_only:
+        directory = await asyncio.to_thread(directories.look_at, await self._path(member))
+        if not directory.is_empty and not order.append_only:
             try:
                 await member.restic.prune(order.keep, order.removable)
             except ResticError as error:
@@ -256,7 +279,9 @@ class Backups:
     # ---- restores ----
 
     async def _restore(self) -> None:
-        needs, sources = {}, {}
+        """Empty the directories, check that all snapshots fit, and restore them."""
+        needs = {}
+        sources = {}
         for member in self._members.values():
             path = await self._path(member)
             snapshot = member.order.snapshot or await self._newest(member)
@@ -267,7 +292,8 @@ class Backups:
 
         async def restore(member: _Member) -> None:
             path = await self._path(member)
-            await member.restic.restore(*sources[path], partial(self._note_progress, member))
+            snapshot, target = sources[path]
+            await member.restic.restore(snapshot, target, partial(self._note_progress, member))
             await in_thread(directories.unwrap, path)
             if folder := self._volumes.project_folder(member.record):
                 await in_thread(directories.retarget_links, folder, path)
@@ -275,7 +301,7 @@ class Backups:
         await self._each(restore)
 
     async def _newest(self, member: _Member) -> str:
-        """Older servers leave the choice to the node."""
+        """The id of the newest snapshot. Older servers leave the choice to the node."""
         await self._list(member)
         if not (snapshots := self.listings[member.record.storage_id]):
             raise Conflict("the repository has no snapshots")
@@ -283,7 +309,7 @@ class Backups:
 
 
 def _links_out_of(volume: str, subpaths: set[str]) -> list[str]:
-    """Warnings. Blocking."""
+    """A warning for each subpath that is a link to a place outside the volume. Blocking."""
     root = os.path.realpath(volume)
     targets = {subpath: Path(os.path.realpath(f"{root}/{subpath}")) for subpath in sorted(subpaths)}
     return [

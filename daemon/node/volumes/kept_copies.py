@@ -53,7 +53,8 @@ class Kept(NamedTuple):
 
 def keep(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
     """Move the changed copies of a task that has ended below `root`. Idempotent. Raises: OSError."""
-    task, alloc = placed.task(name), placed.alloc
+    task = placed.task(name)
+    alloc = placed.alloc
     for target, source in writable_copies(task):
         entry = Path(source).name
         base = sent_digests(task, source)
@@ -74,13 +75,13 @@ def keep(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
 
 def listed(root: Path, job: tuple[str, str]) -> list[Kept]:
     """The job's copies: those of long-running services first, and among them the newest."""
-    found = []
+    copies = []
     for file in root.glob(f"*/{_RECORD}"):
         with suppress(FileNotFoundError, msgspec.MsgspecError):
             record = msgspec.json.decode(file.read_bytes(), type=Record)
             if record.job == job and file.with_name(DATA).lstat():
-                found.append(Kept(file.parent, record))
-    return sorted(found, key=lambda kept: (kept.record.runs_once, -kept.record.create_index))
+                copies.append(Kept(file.parent, record))
+    return sorted(copies, key=lambda kept: (kept.record.runs_once, -kept.record.create_index))
 
 
 def take_back(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
@@ -105,7 +106,10 @@ def _local(layout: AllocLayout, task: str) -> Folder:
 
 
 def _move(source: Folder, name: str, target: Folder, new_name: str) -> None:
-    """Replaces `new_name`. The two may be on different disks, so the source goes only when the copy is complete."""
+    """Move an entry over `new_name`: with hard links if possible, and else by copying.
+
+    The two may be on different disks, so the source goes only when the copy is complete.
+    """
     incomplete = f".{new_name}.incomplete"
     paths = f"{by_descriptor(source.fd)}/{name}", f"{by_descriptor(target.fd)}/{incomplete}"
     for options in ("-al", "-a"):

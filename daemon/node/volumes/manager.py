@@ -98,7 +98,8 @@ class _Volume:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     exports: int = 0
     #: the operation and the step that `work` performs.
-    doing: tuple[str, Step | None] = ("", None)
+    operation_id: str = ""
+    step: Step | None = None
     work: Scope | None = None
     steps: Steps | None = None
 
@@ -111,9 +112,11 @@ class _Volume:
         return any("writer" in mode for mode, _ in self.record.capabilities)
 
     def usable_path(self) -> str:
-        """Raises: Conflict."""
+        """The volume's directory, if it can be used now. Raises: Conflict."""
         if self.outcome is None or not self.outcome.host_path or self.record.state == DELETING:
-            why = (self.outcome and self.outcome.error) or "it was deleted"
+            why = "it was deleted"
+            if self.outcome is not None and self.outcome.error:
+                why = self.outcome.error
         elif self.lock.locked():
             why = "an import is in progress"
         else:
@@ -152,11 +155,11 @@ class VolumeManager:
     def paths(self) -> dict[str, bool]:
         """The directories of the volumes, and whether each should exist by now and may be written."""
         kept = (
-            each
-            for each in self._volumes.values()
-            if each.record.state != DELETING and not each.record.copy_of
+            volume
+            for volume in self._volumes.values()
+            if volume.record.state != DELETING and not volume.record.copy_of
         )
-        return {each.path: each.should_be_writable for each in kept if each.path}
+        return {volume.path: volume.should_be_writable for volume in kept if volume.path}
 
     def heard(self, records: Collection[DynamicVolume], state_index: int) -> None:
         """Receive the complete list of the volumes of the node."""
@@ -168,7 +171,9 @@ class VolumeManager:
             if record is not None:
                 volume.listed_index = state_index
             if record != volume.record or not volume.is_listed:
-                volume.record, volume.is_listed = record or volume.record, record is not None
+                volume.is_listed = record is not None
+                if record is not None:
+                    volume.record = record
                 volume.changed.notify()
         for record in listed.values():
             volume = _Volume(record, record.host_path, listed_index=max(state_index, record.modify_index))
@@ -180,26 +185,32 @@ class VolumeManager:
 
         def asked() -> list[_Volume]:
             return [
-                each
-                for each in self._volumes.values()
-                if each.is_listed and asks_for(alloc, group, each.record)
+                volume
+                for volume in self._volumes.values()
+                if volume.is_listed and asks_for(alloc, group, volume.record)
             ]
 
-        while pause := next((each.pause for each in asked() if each.pause and each.pause.is_complete), None):
+        def blocking_pause() -> Pause | None:
+            for volume in asked():
+                if volume.pause and volume.pause.is_complete:
+                    return volume.pause
+            return None
+
+        while pause := blocking_pause():
             await pause.is_over.wait()
-        found = {}
+        usable = {}
         for volume in asked():
             async with volume.lock:
-                pass
+                pass  # waits for the end of an import
             name = volume.record.name
             kind = CreatedVolume if volume.record.plugin_id == MKDIR else HostVolume
             try:
-                found[name] = kind(name=name, path=await self._usable_path(volume))
+                usable[name] = kind(name=name, path=await self._usable_path(volume))
             except Conflict as error:
                 raise DriverError(error.message, recoverable=True) from None
             if volume.record.is_unfilled and not (volume.outcome and volume.outcome.is_filled):
                 raise DriverError(f"host volume {name!r} is still to be filled", recoverable=True)
-        return found
+        return usable
 
     def _known(self, storage_id: str) -> _Volume:
         if (volume := self._volumes.get(storage_id)) is None:
@@ -207,12 +218,13 @@ class VolumeManager:
         return volume
 
     def record(self, storage_id: str) -> DynamicVolume:
-        """Raises: Unavailable."""
+        """The latest record of a volume. Raises: Unavailable."""
         return self._known(storage_id).record
 
     def project_folder(self, copy: DynamicVolume) -> str:
         """The folder of a Compose project on this node whose place this copy takes, or ""."""
-        for record in (volume.record for volume in self._volumes.values()):
+        for volume in self._volumes.values():
+            record = volume.record
             name = record.copy_of or record.name
             is_folder = name.endswith(FOLDER_SUFFIX) and not record.plugin_id
             if is_folder and (record.namespace, name) == (copy.namespace, copy.copy_of):
@@ -230,9 +242,11 @@ class VolumeManager:
 
     async def _examine(self, volume: _Volume) -> None:
         """Bring the outcome up to date: a disk may have been mounted or unmounted since the volume was made."""
-        record, made = volume.record, volume.made
+        record = volume.record
+        made = volume.made
         outcome = made
-        if made is not None and made.host_path and (record.identity or record.adoption or record.is_unfilled):
+        depends_on_directory = record.identity or record.adoption or record.is_unfilled
+        if made is not None and made.host_path and depends_on_directory:
             try:
                 outcome = examined(record, made, await self._plugins.look_at(record, made.host_path))
             except OSError as error:
@@ -246,7 +260,7 @@ class VolumeManager:
             volume.changed.notify()
 
     def new_pause(self, records: Sequence[DynamicVolume]) -> Pause:
-        """The caller begins and ends it."""
+        """Create one pause for the users of these volumes. The caller begins and ends it."""
         pause = Pause(self._site, records)
         for record in records:
             self._known(record.storage_id).pause = pause
@@ -255,21 +269,23 @@ class VolumeManager:
     async def images(self, storage_id: str) -> dict[str, tuple[str, ...]]:
         """The images of the allocations that would move with a volume. Raises: Conflict."""
         users = self._site.users_of([self.record(storage_id)])
-        found = {}
+        images = {}
         try:
             for user in (*users, *self._site.order.colocated_with(users)):
-                found.update(await user.images())
+                images.update(await user.images())
         except DriverError as error:
             raise Conflict(f"the source node cannot say which images it runs: {error.message}") from None
-        return found
+        return images
 
     async def take_offline(self, storage_id: str) -> list[str]:
         """Pause the users until the move or restore has ended. Returns warnings. Raises: Conflict, sqlite3.Error."""
         volume = self._known(storage_id)
-        record, operation = volume.record, volume.record.operation
+        record = volume.record
+        operation = record.operation
         assert operation is not None
         if volume.pause is None or not volume.offline_for:
-            volume.pause, volume.offline_for = Pause(self._site, [record]), operation.id
+            volume.pause = Pause(self._site, [record])
+            volume.offline_for = operation.id
         is_move = operation.source_node_id != operation.target_node_id
         if not volume.pause.is_complete:
             await volume.pause.begin(starts_over=operation.kind == RESTORE, is_move=is_move)
@@ -278,25 +294,27 @@ class VolumeManager:
         return warnings
 
     async def _end_offline(self, volume: _Volume) -> None:
-        record, pause = volume.record, volume.pause
+        """End the pause of a move or restore, once the record no longer keeps the volume offline for it."""
+        record = volume.record
+        pause = volume.pause
         if not volume.offline_for or pause is None:
             return
-        if (
-            volume.is_listed
-            and record.is_offline
-            and record.operation
-            and record.operation.id == volume.offline_for
-        ):
+        is_same_operation = record.operation is not None and record.operation.id == volume.offline_for
+        if volume.is_listed and record.is_offline and is_same_operation:
             return
-        volume.offline_for, volume.pause = "", None
+        volume.offline_for = ""
+        volume.pause = None
         await self._remember(record.storage_id, self._to_store(volume, record))
-        names = {each.record.key[:2] for each in self._volumes.values()}
+        names = {other.record.key[:2] for other in self._volumes.values()}
         # if the volume has left this node, the stops of its users are on their way
         if not record.superseded_by or (record.namespace, record.copy_of) in names:
             pause.end()
 
     def _to_store(self, volume: _Volume, record: DynamicVolume) -> DynamicVolume:
-        """Without a step to perform: the next agent must know its allocations before it continues an operation."""
+        """The record for the local state, without a step to perform.
+
+        The next agent must know its allocations before it continues an operation.
+        """
         if volume.offline_for and volume.pause and volume.pause.is_complete and record.is_offline:
             return record.operating(is_step_done=True)
         return replace(record, operation=None)
@@ -304,7 +322,8 @@ class VolumeManager:
     @asynccontextmanager
     async def unused(self, storage_id: str) -> AsyncIterator[str]:
         """Like `path`, for an import. Tasks that come meanwhile wait for the end of the block."""
-        path, volume = await self.path(storage_id), self._volumes[storage_id]
+        path = await self.path(storage_id)
+        volume = self._volumes[storage_id]
         if volume.record.step or volume.record.copy_of or self._site.users(volume.record):
             raise Conflict(f'volume "{volume.record.name}" is in use; `encamp volume status` shows by what')
         volume.was_imported = False
@@ -316,7 +335,8 @@ class VolumeManager:
     @asynccontextmanager
     async def kept(self, storage_id: str) -> AsyncIterator[str]:
         """Like `path`. The volume is not deleted before the end of the block."""
-        path, volume = await self.path(storage_id), self._volumes[storage_id]
+        path = await self.path(storage_id)
+        volume = self._volumes[storage_id]
         volume.exports += 1
         try:
             yield path
@@ -329,13 +349,14 @@ class VolumeManager:
         return await asyncio.to_thread(self._plugins.anonymous_path, seed)
 
     def add_anonymous(self, alloc: Allocation) -> None:
-        """Register that directory in the background, if it exists. The task may end before a server answers."""
+        """Register the `anonymous_path` in the background, if it exists. The task may end before a server answers."""
         key = alloc.namespace, anonymous_name(alloc.job_id, alloc.task_group), alloc.node_id
         if all(each.record.key != key for each in self._volumes.values()):
             self._scope.spawn(self._add_anonymous(alloc), f"anonymous volumes of {alloc.id}")
 
     async def _add_anonymous(self, alloc: Allocation) -> None:
-        path, me = await self.anonymous_path(alloc), self._identity
+        path = await self.anonymous_path(alloc)
+        me = self._identity
         if not await asyncio.to_thread(os.path.isdir, path) or path in self._adding:
             return
         request = AnonymousVolumeRequest(
@@ -344,9 +365,8 @@ class VolumeManager:
         self._adding.add(path)
         while path in self._adding:
             try:
-                with suppress(
-                    PermissionDenied
-                ):  # the job was purged; its next allocation here finds the directory
+                # denied if the job was purged; its next allocation here finds the directory
+                with suppress(PermissionDenied):
                     await self._server.call(NODE_ADD_VOLUME, request, timeout_s=NODE_REPORT_CALL_S)
                 self._adding.remove(path)
             except EncampError as error:
@@ -356,18 +376,22 @@ class VolumeManager:
     async def _steer(self, volume: _Volume) -> None:
         """Cancel the work of a step that is over, and begin that of the current one."""
         record = volume.record
-        operation_id = record.operation.id if record.operation and record.step and volume.is_listed else ""
+        operation_id = ""
+        if record.operation and record.step and volume.is_listed:
+            operation_id = record.operation.id
         is_prepared = volume.outcome is not None and (record.state == READY or not record.copy_of)
         step = record.step_to_perform if operation_id and is_prepared else None
-        is_unchanged = (operation_id, step) == volume.doing
+        is_unchanged = operation_id == volume.operation_id and step == volume.step
         if volume.work is not None and not is_unchanged:
             await volume.work.close()
         await self._end_offline(volume)
         if is_unchanged:
             return
-        if operation_id != volume.doing[0]:
+        if operation_id != volume.operation_id:
             volume.steps = None
-        volume.doing, volume.work = (operation_id, step), None
+        volume.operation_id = operation_id
+        volume.step = step
+        volume.work = None
         if step is not None:
             from daemon.node.volumes.steps import Steps
 
@@ -376,29 +400,38 @@ class VolumeManager:
             volume.work.keep("volume operation", partial(volume.steps.perform, step), record.id)
 
     async def _follow(self, volume: _Volume) -> None:
-        now_s, retry_at_s = asyncio.get_running_loop().time, 0.0
-        stored = None
+        """Carry out each revision of the record, and store and report the outcome, until the record is gone."""
+        now_s = asyncio.get_running_loop().time
+        retry_at_s = 0.0
+        stored_version = None
         while volume.is_listed:
-            seen, outcome = volume.changed.value, volume.outcome
+            seen = volume.changed.value
+            outcome = volume.outcome
             await self._steer(volume)
-            if (
-                outcome is None
-                or outcome.revision != volume.record.revision
-                or (outcome.error and now_s() >= retry_at_s)
-            ):
+            has_new_revision = outcome is None or outcome.revision != volume.record.revision
+            has_failed = outcome is not None and bool(outcome.error)
+            if has_new_revision or (has_failed and now_s() >= retry_at_s):
                 volume.made = await self._carry_out(volume)
                 retry_at_s = now_s() + RETRY_S
             await self._examine(volume)
-            record, outcome = volume.record, volume.outcome
+
+            record = volume.record
+            outcome = volume.outcome
             assert outcome is not None
-            after = settled(record, outcome)
-            essence = outcome.revision, after and (after.identity, after.is_unfilled)
-            if not outcome.error and outcome.revision == record.revision and essence != stored:
-                await self._remember(record.storage_id, after and self._to_store(volume, after))
-                stored = essence
+            # the record once the servers have the outcome; None for a deleted volume
+            expected = settled(record, outcome)
+            directory = (expected.identity, expected.is_unfilled) if expected else None
+            version = outcome.revision, directory
+            has_succeeded = not outcome.error and outcome.revision == record.revision
+            if has_succeeded and version != stored_version:
+                await self._remember(
+                    record.storage_id, self._to_store(volume, expected) if expected else None
+                )
+                stored_version = version
+
             volume.tried.set()
             await self._steer(volume)
-            if after != record:
+            if expected != record:
                 await self._report(record.id, outcome)
                 await volume.changed.wait_past(seen, _REPORT_S)
             else:
@@ -408,6 +441,7 @@ class VolumeManager:
         await self._drop(volume)
 
     async def _drop(self, volume: _Volume) -> None:
+        """Forget a volume that the servers no longer list. Its data stays."""
         record = volume.record
         del self._volumes[record.storage_id]
         volume.tried.set()
@@ -418,7 +452,10 @@ class VolumeManager:
             await self._remember(record.storage_id, None)
 
     async def _report_unlisted(self, record: DynamicVolume, listed_index: int) -> None:
-        """The servers know whether a user has removed the record, or a restore of their state."""
+        """Tell the servers of a volume without a record, and retry until they respond or list it again.
+
+        The servers know whether a user has removed the record, or a restore of their state.
+        """
         me = self._identity
         request = UnlistedVolumeRequest(
             node_id=me.node_id, secret_id=me.secret_id, volume=record, listed_index=listed_index
@@ -437,6 +474,7 @@ class VolumeManager:
             wait_s = min(RETRY_S, 2 * wait_s)
 
     async def _carry_out(self, volume: _Volume) -> VolumeOutcome:
+        """Create or delete the volume, as its record says. A failure becomes the outcome's error."""
         record = replace(volume.record, host_path=volume.path)
         outcome = VolumeOutcome(revision=record.revision)
         try:
@@ -444,13 +482,13 @@ class VolumeManager:
                 raise VolumeProblem("an import is in progress")
             if record.state != DELETING:
                 path, size = await self._plugins.create(record)
-                if record.copy_of and any(
-                    each.path == path and each is not volume for each in self._volumes.values()
-                ):
+                others = (other for other in self._volumes.values() if other is not volume)
+                if record.copy_of and any(other.path == path for other in others):
                     raise VolumeProblem(
                         f"plugin {record.plugin_id} returned {path}, which another volume has"
                     )
-                volume.path, outcome = path, replace(outcome, host_path=path, capacity_bytes=size)
+                volume.path = path
+                outcome = replace(outcome, host_path=path, capacity_bytes=size)
             elif volume.exports:
                 raise VolumeProblem("an export is in progress")
             elif users := self._site.users(record):
@@ -469,11 +507,7 @@ class VolumeManager:
         try:
             await self._store.put_volume(volume_id, record)
         except (sqlite3.Error, Unavailable) as error:
-            log.warning(
-                "volume %s is not stored yet: %s",
-                volume_id,
-                error,
-            )
+            log.warning("volume %s is not stored yet: %s", volume_id, error)
 
     async def _report(self, volume_id: str, outcome: VolumeOutcome) -> None:
         request = VolumeReportRequest(
@@ -496,8 +530,8 @@ def asks_for(alloc: Allocation, group: TaskGroup, volume: DynamicVolume) -> bool
     """Whether an allocation of this node means that volume."""
     is_csi = volume.name in alloc.allocated_resources.shared.csi_volumes
     names = (
-        source_of(each, alloc.index)
-        for each in requests_of(alloc.job_id, group)
-        if not (is_csi and each.type == "csi")
+        source_of(request, alloc.index)
+        for request in requests_of(alloc.job_id, group)
+        if not (is_csi and request.type == "csi")
     )
     return alloc.namespace == volume.namespace and volume.name in names

@@ -26,7 +26,7 @@ async def await_ends(site: Site, volumes: Sequence[DynamicVolume], *, only_batch
     """Wait for users that end by themselves, or that the servers stop. Raises: Conflict."""
 
     def awaited() -> list[User]:
-        return [each for each in site.users_of(volumes) if each.placed.is_batch or not only_batch]
+        return [user for user in site.users_of(volumes) if user.placed.is_batch or not only_batch]
 
     limit_s = BATCH_S if only_batch else _stop_limit_s(awaited())
     try:
@@ -45,7 +45,7 @@ async def check_replaceable(site: Site, volumes: Sequence[DynamicVolume]) -> Non
 
 
 def _stop_limit_s(users: Sequence[User]) -> float:
-    return POSTSTOP_S + sum(each.placed.group.stop_limit_ns for each in users) / NS_PER_S
+    return POSTSTOP_S + sum(user.placed.group.stop_limit_ns for user in users) / NS_PER_S
 
 
 def _too_slow(user: User, limit_s: float) -> Conflict:
@@ -66,7 +66,10 @@ class Pause:
         self._users: list[User] = []
 
     async def begin(self, *, starts_over: bool = False, is_move: bool = False) -> None:
-        """`starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict."""
+        """Pause the users in the order of their dependencies, and return when all have stopped.
+
+        `starts_over`: completed tasks run again afterwards, because their work is undone. Raises: Conflict.
+        """
         await await_ends(self._site, self._volumes, only_batch=True)
         if not starts_over:
             await self._await_prestart_tasks()
@@ -78,7 +81,7 @@ class Pause:
         now_s = asyncio.get_running_loop().time
         limit_s = _stop_limit_s(self._concerned(is_move))
         until_s = now_s() + limit_s
-        while active := [each for each in self._concerned(is_move) if not each.is_paused_by(self._key)]:
+        while active := [user for user in self._concerned(is_move) if not user.is_paused_by(self._key)]:
             if now_s() > until_s:
                 raise _too_slow(active[0], limit_s)
             for user in self._site.order.first_to_stop(active):
@@ -89,19 +92,22 @@ class Pause:
         self.is_complete = True
 
     async def _await_prestart_tasks(self) -> None:
-        """A migration that is killed leaves its work half done. Nothing stops meanwhile, as it may need the others."""
+        """Wait until no user runs a prestart task.
+
+        A migration that is killed leaves its work half done. Nothing stops meanwhile, as it may need the others.
+        """
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + BATCH_S
-        while busy := [each for each in self._site.users_of(self._volumes) if each.runs_prestart_task]:
+        while busy := [user for user in self._site.users_of(self._volumes) if user.runs_prestart_task]:
             if now_s() > until_s:
                 raise _too_slow(busy[0], BATCH_S)
             await asyncio.sleep(_POLL_S)
 
     def _concerned(self, is_move: bool) -> list[User]:
+        """The users of the volumes, and the allocations that pause together with them."""
         users = self._site.users_of(self._volumes)
-        return users + [
-            each for each in self._site.order.paused_with(users) if each.can_pause(is_move=is_move)
-        ]
+        companions = self._site.order.paused_with(users)
+        return users + [user for user in companions if user.can_pause(is_move=is_move)]
 
     @property
     def kills(self) -> list[str]:

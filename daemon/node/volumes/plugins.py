@@ -51,7 +51,7 @@ class VolumeProblem(Exception):
     """A volume cannot be made or removed. The text is for people."""
 
 
-class _Said(msgspec.Struct):
+class _PluginOutput(msgspec.Struct):
     version: Annotated[str, msgspec.Meta(max_length=64)] = ""
     path: str = ""
     bytes: Annotated[int, msgspec.Meta(ge=0, lt=2**62)] = 0
@@ -75,15 +75,19 @@ class VolumePlugins:
 
     async def find(self) -> dict[str, str]:
         """The node's attributes: the versions of the plugins that work, and whether it has restic."""
-        found = {MKDIR: self._version}
-        for path in sorted(self._plugin_dir.glob("*")) if os.path.isdir(self._plugin_dir) else ():
+        versions = {MKDIR: self._version}
+        candidates = sorted(self._plugin_dir.glob("*")) if os.path.isdir(self._plugin_dir) else []
+        for path in candidates:
             if path.name != MKDIR and os.path.isfile(path) and os.access(path, os.X_OK):
                 try:
-                    found[path.name] = (await self._run(path.name, "fingerprint", {}, _FINGERPRINT_S)).version
+                    output = await self._run(path.name, "fingerprint", {}, _FINGERPRINT_S)
+                    versions[path.name] = output.version
                 except (VolumeProblem, OSError) as error:
                     log.warning("%s is not used for volumes: %s", path, error)
-        restic = {RESTIC_ATTRIBUTE: "true"} if find_program("restic") else {}
-        return {plugin_attribute(name): version for name, version in found.items()} | restic
+        attributes = {plugin_attribute(name): version for name, version in versions.items()}
+        if find_program("restic"):
+            attributes[RESTIC_ATTRIBUTE] = "true"
+        return attributes
 
     async def create(self, volume: DynamicVolume) -> tuple[str, int]:
         """Make what is missing of a volume. Returns its path and capacity. Raises: VolumeProblem, OSError."""
@@ -92,7 +96,8 @@ class VolumePlugins:
         await in_thread(self._check_superseded, volume)
         path, capacity = await self._create(volume)
         await in_thread(files.settle_import, path)
-        if volume.copy_of and not (volume.host_path or volume.superseded_by):
+        is_new_copy = volume.copy_of and not volume.host_path and not volume.superseded_by
+        if is_new_copy:
             with Folder.at(path) as root:
                 if not await in_thread(files.is_empty, root):
                     raise VolumeProblem(f"plugin {volume.plugin_id} returned {path}, which is not empty")
@@ -102,7 +107,10 @@ class VolumePlugins:
         return self._volumes_dir / f"{storage_id}.superseded"
 
     def _check_superseded(self, volume: DynamicVolume) -> None:
-        """The mark is on the node's disk, because a restored state may take the old data for the current."""
+        """Mark a superseded volume, and refuse a marked one whose record says that it is current.
+
+        The mark is on the node's disk, because a restored state may take the old data for the current.
+        """
         mark = self._mark(volume.storage_id)
         if volume.superseded_by and not mark.exists():
             self._make_root()
@@ -113,7 +121,7 @@ class VolumePlugins:
             raise VolumeProblem(outdated(mark.read_text()))
 
     async def look_at(self, volume: DynamicVolume, path: str) -> Directory:
-        """Raises: OSError."""
+        """The identity of the volume's directory, and whether it is empty. Raises: OSError."""
         from daemon.node.volumes.directories import look_at
 
         if volume.adoption is Adoption.ACCEPTED:
@@ -124,7 +132,8 @@ class VolumePlugins:
         """The directory for a volume that may never be created. Blocking. Raises: OSError."""
         self._make_root()
         ids = (str(uuid.uuid5(uuid.NAMESPACE_OID, f"{seed} {number}")) for number in count())
-        return str(self._volumes_dir.resolve() / next(each for each in ids if not self._mark(each).exists()))
+        not_superseded = (storage_id for storage_id in ids if not self._mark(storage_id).exists())
+        return str(self._volumes_dir.resolve() / next(not_superseded))
 
     async def _create(self, volume: DynamicVolume) -> tuple[str, int]:
         if not volume.plugin_id:
@@ -133,12 +142,12 @@ class VolumePlugins:
         await in_thread(self._make_root)
         if volume.plugin_id == MKDIR:
             return await in_thread(self._mkdir, volume), 0
-        said = await self._run(volume.plugin_id, "create", self._facts(volume), WORK_S)
-        if not said.path.startswith("/") or not await asyncio.to_thread(os.path.exists, said.path):
+        output = await self._run(volume.plugin_id, "create", self._facts(volume), WORK_S)
+        if not output.path.startswith("/") or not await asyncio.to_thread(os.path.exists, output.path):
             raise VolumeProblem(
-                f"plugin {volume.plugin_id} returned the path {said.path!r}, which does not exist"
+                f"plugin {volume.plugin_id} returned the path {output.path!r}, which does not exist"
             )
-        return said.path, said.bytes
+        return output.path, output.bytes
 
     async def delete(self, volume: DynamicVolume) -> None:
         """Remove a volume with its data, unless it was registered. Raises: VolumeProblem, OSError."""
@@ -151,7 +160,9 @@ class VolumePlugins:
             )
 
     def _check_registered(self, volume: DynamicVolume) -> None:
-        path, roots = volume.host_path, list(self._roots)
+        """Check that a registered path is a real directory below an allowed root. Raises: VolumeProblem."""
+        path = volume.host_path
+        roots = list(self._roots)
         if (volume.copy_of or volume.name).endswith(FOLDER_SUFFIX):
             from plugins import configblock
             from plugins.docker_driver.settings import DockerSettings
@@ -173,9 +184,8 @@ class VolumePlugins:
 
     def _path(self, volume: DynamicVolume) -> Path:
         """Where mkdir has made it, or makes it."""
-        return (
-            Path(volume.host_path).parent if volume.host_path else self._volumes_dir.resolve()
-        ) / volume.storage_id
+        parent = Path(volume.host_path).parent if volume.host_path else self._volumes_dir.resolve()
+        return parent / volume.storage_id
 
     def _mkdir(self, volume: DynamicVolume) -> str:
         path = self._path(volume)
@@ -212,7 +222,7 @@ class VolumePlugins:
             "PARAMETERS": json.dumps(volume.parameters),
         }
 
-    async def _run(self, name: str, operation: str, facts: dict[str, str], limit_s: float) -> _Said:
+    async def _run(self, name: str, operation: str, facts: dict[str, str], limit_s: float) -> _PluginOutput:
         async with self._running:
             # no pipes: a plugin may leave a process behind that serves its file system, and would keep them open
             with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
@@ -235,22 +245,26 @@ class VolumePlugins:
                         with suppress(ProcessLookupError):
                             os.killpg(process.pid, signal.SIGKILL)
                         await process.wait()
-                return _answer(name, operation, code, _end(out, _ANSWER_BYTES_MAX), _end(errors, _ERROR_MAX))
+                return _answer(
+                    name, operation, code, _tail(out, _ANSWER_BYTES_MAX), _tail(errors, _ERROR_MAX)
+                )
 
 
-def _end(file: IO[bytes], length: int) -> str:
-    file.seek(max(0, file.seek(0, os.SEEK_END) - length))
+def _tail(file: IO[bytes], length: int) -> str:
+    size = file.seek(0, os.SEEK_END)
+    file.seek(max(0, size - length))
     return file.read(length).decode(errors="replace").strip()
 
 
-def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _Said:
-    said = _Said()
+def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _PluginOutput:
+    """Parse what a plugin has printed; `delete` need not print anything. Raises: VolumeProblem."""
+    output = _PluginOutput()
     try:
-        said = msgspec.json.decode(out, type=_Said)
+        output = msgspec.json.decode(out, type=_PluginOutput)
     except (msgspec.DecodeError, RecursionError) as error:
         if not code and operation != "delete":
             raise VolumeProblem(f"the output of `{name} {operation}` cannot be read: {error}") from None
     if code:
-        why = said.error[:_ERROR_MAX] or errors or "no error message"
+        why = output.error[:_ERROR_MAX] or errors or "no error message"
         raise VolumeProblem(f"`{name} {operation}` failed with exit code {code}: {why}")
-    return said
+    return output

@@ -22,8 +22,10 @@ from plugins import mounts
 from plugins.folder import Folder, by_descriptor
 
 PREVIOUS = "previous"
-_MANIFEST, _INCOMPLETE = "seed.json", "incomplete"
-_MERGES_KEPT, _DEPTH_MAX = 1000, 64
+_MANIFEST = "seed.json"
+_INCOMPLETE = "incomplete"
+_MERGES_KEPT = 1000
+_DEPTH_MAX = 64
 _MANIFEST_BYTES_MAX = 4 << 20
 _COPY_S = 3600.0
 #: in place of a digest, for a folder, a link or a special file.
@@ -45,7 +47,7 @@ class Manifest(msgspec.Struct):
 
 
 class SeededVolume:
-    """All methods raise OSError."""
+    """An open volume with its manifest. All methods raise OSError."""
 
     def __init__(self, root: Folder) -> None:
         self._root = root
@@ -59,7 +61,10 @@ class SeededVolume:
         return sorted(path for path, outcome in self._outcomes(seed) if outcome is Outcome.CONFLICT)
 
     def _outcomes(self, seed: Mapping[str, str]) -> Iterator[tuple[str, Outcome]]:
-        """Removals come first, because a folder may take the place of a file."""
+        """What a merge of this seed would do to each path.
+
+        Removals come first, because a folder may take the place of a file.
+        """
         missing = sorted(self.manifest.base.keys() - seed.keys())
         removal = Outcome.CONFLICT if missing and self._may_hold_data(seed) else Outcome.REPLACE
         for path in missing:
@@ -69,7 +74,10 @@ class SeededVolume:
             yield path, self._outcome(path, digest)
 
     def _may_hold_data(self, seed: Mapping[str, str]) -> bool:
-        """Another checkout lacks the files of a database, which needs even those that it has not rewritten."""
+        """Whether the files that the seed lacks may be data: it has only dotfiles, or the service has written here.
+
+        Another checkout lacks the files of a database, which needs even those that it has not rewritten.
+        """
         if all(os.path.basename(path).startswith(".") for path in seed):
             return True
         base = self.manifest.base
@@ -86,6 +94,7 @@ class SeededVolume:
             self._save()
 
     def _outcome(self, path: str, digest: str) -> Outcome:
+        """The three-way merge of one file: the last seed, this `digest` of the new seed, and the volume."""
         base = self.manifest.base.get(path, ABSENT)
         # a database may have grown too large to read it without need
         if digest == base:
@@ -114,19 +123,22 @@ class SeededVolume:
         }
         conflicts = []
         for path, outcome in self._outcomes(seed):
-            if outcome is Outcome.CONFLICT and self.manifest.preferred.get(path) != seed.get(path, ABSENT):
+            is_preferred = self.manifest.preferred.get(path) == seed.get(path, ABSENT)
+            origin = name + path.removeprefix(DATA)
+            if outcome is Outcome.KEEP:
+                continue
+            if outcome is Outcome.CONFLICT and not is_preferred:
                 conflicts.append(path)
-            elif outcome is not Outcome.KEEP:
-                origin = name + path.removeprefix(DATA)
-                if path in seed and _digest(self._root, path) not in (ABSENT, _NO_FILE):
-                    self._set_aside(path, key, stays=True)
-                    # so that a write which a crash has cut off is repeated
-                    self.prefer(self.manifest.preferred | {path: seed[path]})
-                    self._overwrite(source, origin, path)
-                    continue
+            elif path not in seed:
                 self._set_aside(path, key, stays=False)
-                if path in seed:
-                    self._put(source, origin, path, entries)
+            elif _digest(self._root, path) in (ABSENT, _NO_FILE):
+                self._set_aside(path, key, stays=False)
+                self._put(source, origin, path, entries)
+            else:
+                self._set_aside(path, key, stays=True)
+                # so that a write which a crash has cut off is repeated
+                self.prefer(self.manifest.preferred | {path: seed[path]})
+                self._overwrite(source, origin, path)
         self._apply_modes({path: entries[path].st_mode & 0o777 for path in seed})
         self.manifest.base = seed
         self.manifest.preferred = {
@@ -140,7 +152,8 @@ class SeededVolume:
     def _apply_modes(self, modes: dict[str, int]) -> None:
         """Follow a `chmod +x` or `-x`. The other bits depend on a checkout's umask, and a service may set its own."""
         for path, mode in modes.items():
-            if (self.manifest.modes.get(path, mode) ^ mode) & stat.S_IXUSR:
+            changed_bits = self.manifest.modes.get(path, mode) ^ mode
+            if changed_bits & stat.S_IXUSR:
                 with suppress(OSError), open(_open(self._root, path), "rb") as file:
                     os.fchmod(file.fileno(), mode)
         self.manifest.modes = modes
@@ -168,22 +181,25 @@ class SeededVolume:
         return conflicts
 
     def _take_changes(self, copy: Folder, base: Mapping[str, str], inside: str) -> list[str]:
+        """Merge the regular files of a task's copy into the volume. Returns the conflicts."""
         conflicts = []
         entries = {inside + inner: facts for inner, facts in _walk(copy, DATA)}
-        for path in (path for path, facts in entries.items() if stat.S_ISREG(facts.st_mode)):
-            own = DATA + path.removeprefix(inside)
+        for path, facts in entries.items():
+            if not stat.S_ISREG(facts.st_mode):
+                continue
+            origin = DATA + path.removeprefix(inside)
             current = _digest(self._root, path)
-            outcome = merge(base.get(own, ABSENT), _digest(copy, own), current)
+            outcome = merge(base.get(origin, ABSENT), _digest(copy, origin), current)
             if outcome is Outcome.CONFLICT:
                 conflicts.append(path)
             elif outcome is Outcome.REPLACE and current == ABSENT:
-                self._put(copy, own, path, entries)
+                self._put(copy, origin, path, entries)
             elif outcome is Outcome.REPLACE:
-                self._overwrite(copy, own, path)
+                self._overwrite(copy, origin, path)
         return conflicts
 
     def _overwrite(self, source: Folder, origin: str, path: str) -> None:
-        """In place, because another container may have mounted this very file."""
+        """Overwrite a file in place, because another container may have mounted this very file."""
         with (
             open(_open(source, origin), "rb") as new,
             open(_open(self._root, path, os.O_WRONLY), "wb") as old,
@@ -203,6 +219,7 @@ class SeededVolume:
                     self._copy(parent, name, kept, name)
 
     def _put(self, source: Folder, origin: str, path: str, entries: Mapping[str, os.stat_result]) -> None:
+        """Copy `origin` to `path`. Missing folders get the mode and owner that `entries` has for them."""
         *folders, name = path.split("/")
         for depth, folder in enumerate(folders):
             with self._root.reach(folders[:depth]) as above:
@@ -216,14 +233,14 @@ class SeededVolume:
             self._copy(there, last, here, name)
 
     def _link_or_copy(self, source: Folder, name: str, target: Folder) -> None:
-        """For a source that is removed afterwards. On the same disk, hard links need no room and no time."""
+        """Copy a source that is removed afterwards. On the same disk, hard links need no room and no time."""
         try:
             self._copy(source, name, target, DATA, options="-al")
         except OSError:
             self._copy(source, name, target, DATA)
 
     def _copy(self, source: Folder, name: str, target: Folder, new_name: str, options: str = "-a") -> None:
-        """The copy appears whole, or not at all."""
+        """Copy an entry with `cp`. The copy appears whole, or not at all."""
         root = self._root
         if _INCOMPLETE in root.names():
             root.remove(_INCOMPLETE)
@@ -257,7 +274,7 @@ class SeededVolume:
 
 @contextmanager
 def opened(path: str) -> Iterator[SeededVolume]:
-    """One thread at a time has a volume. Raises: OSError."""
+    """Open a volume, and lock it against other threads. Raises: OSError."""
     with Folder.at(path) as root:
         fcntl.flock(root.fd, fcntl.LOCK_EX)
         yield SeededVolume(root)
@@ -273,13 +290,13 @@ def differs(parent: Folder, name: str, base: Mapping[str, str]) -> bool:
 
 def filled(path: str, folders: Iterable[str]) -> list[str]:
     """The folders of a volume that exist and have entries. Raises: OSError."""
-    found = []
+    non_empty = []
     with Folder.at(path) as root:
         for inner in folders:
             with suppress(FileNotFoundError, NotADirectoryError), root.reach(inner.split("/")) as folder:
                 if folder.names():
-                    found.append(inner)
-    return found
+                    non_empty.append(inner)
+    return non_empty
 
 
 def _open(root: Folder, path: str, flags: int = os.O_RDONLY) -> int:

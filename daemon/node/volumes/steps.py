@@ -43,7 +43,7 @@ log = logging.getLogger("encamp.volumes")
 Q = TypeVar("Q")
 A = TypeVar("A")
 
-_PASSING = (Unavailable, DeadlineExceeded, NotLeader, PeerFault)
+_TRANSIENT = (Unavailable, DeadlineExceeded, NotLeader, PeerFault)
 #: how long a move asks for one page, and the pause between two attempts or two reports of progress.
 PATIENCE_S = 120.0
 AGAIN_S = 0.5
@@ -68,7 +68,7 @@ class Steps:
         self._report: api.StepReport
 
     async def perform(self, step: Step) -> None:
-        """Returns when the servers have the result, or want none."""
+        """Perform a step, and report it. Returns when the servers have the result, or want none."""
         identity = self._site.identity
         self._report = api.StepReport(
             node_id=identity.node_id,
@@ -101,7 +101,7 @@ class Steps:
                 return await self._site.server.call(
                     operation, request, timeout_s=NODE_DISK_CALL_S if is_page else NODE_REPORT_CALL_S
                 )
-            except _PASSING:
+            except _TRANSIENT:
                 if is_page and asyncio.get_running_loop().time() > until_s:
                     raise
             await asyncio.sleep(AGAIN_S)
@@ -114,8 +114,9 @@ class Steps:
         while True:
             await asyncio.sleep(AGAIN_S)
             if self._report != sent:
+                sent = self._report
                 with suppress(EncampError):
-                    await self._call(api.NODE_REPORT_STEP, sent := self._report)
+                    await self._call(api.NODE_REPORT_STEP, sent)
 
     async def _work(self, step: Step, grant: api.StepGrant) -> None:
         await self._preflight(step, grant)
@@ -135,6 +136,7 @@ class Steps:
             await self._preflight(step, grant)
 
     async def _preflight(self, step: Step, grant: api.StepGrant) -> None:
+        """Check that this node can start the grant's tasks; for a move, with the images that the source runs."""
         images: dict[str, tuple[str, ...]] = {}
         if step is Step.COPY and any("image" in task.config for task in grant.tasks):
             page = await self._page(self._fetch_request(grant.index), api.FileQuery(lists_images=True))
@@ -144,7 +146,10 @@ class Steps:
             await require_startable(task, self._site.driver, digests)
 
     async def _run_restic(self, step: Step, grant: api.StepGrant) -> None:
-        orders, record = grant.orders, self._record
+        """Perform a step of a backup or restore, and add its snapshots and warnings to the report."""
+        orders = grant.orders
+        record = self._record
+        # older servers send the access to one repository instead of orders
         if grant.access is not None:
             order = api.RepositoryOrder(
                 storage_id=record.storage_id,
@@ -180,6 +185,7 @@ class Steps:
         )
 
     async def _copy(self, path: str, index: int, *, is_final: bool) -> None:
+        """Mirror the source volume: once if its users have stopped, and else until a pass is short."""
         mirror = self._mirror or await in_thread(Mirror, path)
         # the index of an interrupted pass may be incomplete
         self._mirror = None
@@ -210,8 +216,8 @@ class Steps:
 
         async def copy() -> None:
             wanted = await in_thread(mirror.prepare, page.entries)
-            self._advance(sum(each.size for each in page.entries) - sum(each.size for each in wanted))
-            self._has_copied |= any(each.size for each in wanted)
+            self._advance(sum(entry.size for entry in page.entries) - sum(entry.size for entry in wanted))
+            self._has_copied |= any(entry.size for entry in wanted)
             await self._fill(mirror, request, batches(wanted))
             await in_thread(mirror.finish, wanted, is_final=is_final)
 
@@ -221,6 +227,8 @@ class Steps:
     async def _fill(
         self, mirror: Mirror, request: api.FetchFilesRequest, waiting: Iterator[list[api.FileRange]]
     ) -> None:
+        """Fetch and write the batches of ranges, with several requests at a time."""
+
         async def fetch() -> None:
             for batch in waiting:
                 parts = await in_thread(mirror.with_digests, batch)

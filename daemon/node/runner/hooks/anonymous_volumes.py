@@ -15,8 +15,9 @@ class AnonymousVolumeHook(TaskHook):
     """Every container has it, because an update in place can set the key."""
 
     async def prestart(self, start: Start) -> None:
-        """Raises: DriverError, OSError."""
-        placed, volumes = self.context.placed(), self.context.deps.volumes
+        """Choose the directory for anonymous volumes. Raises: DriverError, OSError."""
+        placed = self.context.placed()
+        volumes = self.context.deps.volumes
         if placed.group.keep_anonymous_volumes:
             name = anonymous_name(placed.job.id, placed.group.name)
             known = (await volumes.of(placed.alloc, placed.group)).get(name)
@@ -24,5 +25,6 @@ class AnonymousVolumeHook(TaskHook):
 
     async def poststart(self, running: Running) -> None:
         """Register the directory, if the driver has created it."""
-        if (placed := self.context.placed()).group.keep_anonymous_volumes:
+        placed = self.context.placed()
+        if placed.group.keep_anonymous_volumes:
             self.context.deps.volumes.add_anonymous(placed.alloc)
