@@ -45,7 +45,10 @@ _WATCHED_S = 10.0
 
 
 class Ingress:
-    """Instances change at once, and so do certificates if Caddy fetches them. Everything else needs a reload."""
+    """Runs Caddy, and keeps it in line with the agent's table.
+
+    Instances change at once, and so do certificates if Caddy fetches them. Everything else needs a reload.
+    """
 
     def __init__(
         self, scope: Scope, upstreams: Upstreams, certificates: CertificateServer, site: Site
@@ -54,6 +57,7 @@ class Ingress:
         self._upstreams = upstreams
         self._certificates = certificates
         self._loader = Loader(site, upstreams)
+        #: the newest table, that of the latest reload, and the one that Caddy serves.
         self._table = self._loading = self._loaded = Table()
         self._predecessors = handover.other_processes(Path())
         #: the Caddy of a predecessor, and why it runs in place of the configured one.
@@ -65,7 +69,8 @@ class Ingress:
         self._log_fd = caddy.log_pipe(self._on_log)
         self._watchdog: Watchdog | None = None
         self._taken_s = monotonic()
-        self._problem = self._crash = ""
+        self._problem = ""
+        self._crash = ""
         self._filter = CertificateFilter()
 
     def _on_log(self, data: bytes) -> None:
@@ -78,19 +83,23 @@ class Ingress:
         table = self._table = decode(Path(path).read_bytes(), Table)
         # until the reload, Caddy asks for the pools of its configuration
         in_use = (*self._loaded.config.frontends, *self._loading.config.frontends)
-        old = {each.pool: self._upstreams.pools.get(each.pool, ()) for each in in_use}
+        old = {frontend.pool: self._upstreams.pools.get(frontend.pool, ()) for frontend in in_use}
         self._upstreams.set_pools(old | table.pools, monotonic())
-        self._upstreams.sticky_pools = {each.pool for each in table.config.frontends if each.route.sticky}
+        self._upstreams.sticky_pools = {
+            frontend.pool for frontend in table.config.frontends if frontend.route.sticky
+        }
         self._changed.notify()
         return table.is_needed
 
     def report(self, with_statistics: bool) -> Report:
-        now_s, config = monotonic(), self._loaded.config
-        errors = self._log.errors(now_s) | {
-            each.route.id: REJECTED_CERTIFICATE
-            for each in config.frontends
-            if (pair := config.certificates.get(each.route.host)) and self._filter.is_rejected(pair)
-        }
+        """The status for the agent. Statistics cover the time since they were last asked for."""
+        now_s = monotonic()
+        config = self._loaded.config
+        errors = self._log.errors(now_s)
+        for frontend in config.frontends:
+            pair = config.certificates.get(frontend.route.host)
+            if pair and self._filter.is_rejected(pair):
+                errors[frontend.route.id] = REJECTED_CERTIFICATE
         report = Report(
             version=self._loaded.config_version,
             problem=self._problem,
@@ -113,11 +122,12 @@ class Ingress:
                 seconds=seconds,
                 crash=self._crash,
             )
-            self._taken_s, self._crash = now_s, ""
+            self._taken_s = now_s
+            self._crash = ""
         return report
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Start Caddy after the first table, and again whenever it ends. Runs for ever."""
         await self._changed.wait_past(0)
         while True:
             began_s = monotonic()
@@ -127,7 +137,8 @@ class Ingress:
                     self._program, "run", base_config(self._loader.site), self._log_fd
                 ) as process:
                     with closing(Watchdog(CADDY, process.pid, caddy.ping)) as self._watchdog:
-                        if (code := await first(process.wait(), self._follow())) is not None:
+                        code = await first(process.wait(), self._follow())
+                        if code is not None:
                             self._exited(code, self._watchdog.verdict)
             except OSError as error:
                 self._fail(f"Caddy cannot be started: {error}")
@@ -142,7 +153,10 @@ class Ingress:
         return replace(settings, caddy=self._fallback) if self._fallback_reason else settings
 
     async def _choose_program(self) -> None:
-        """A predecessor learns of no new instances, so it cannot stay if the new Caddy is broken. Raises: OSError."""
+        """Use the configured Caddy or, if that is broken, the program of a predecessor, and note its version.
+
+        A predecessor learns of no new instances, so it cannot stay if the new Caddy is broken. Raises: OSError.
+        """
         self._loader.site = self._loader.site._replace(settings=self._table.settings)
         self._fallback_reason = ""
         try:
@@ -159,17 +173,21 @@ class Ingress:
         self._loader.site = self._loader.site._replace(version=version)
 
     async def watch_instances(self) -> None:
-        """Runs for ever."""
+        """Tell the outlier detection about the pools that are in use and have several instances.
+
+        Runs for ever.
+        """
         while True:
             await asyncio.sleep(TICK_S)
             table = self._table
             asked = self._upstreams.asked_since(monotonic() - _WATCHED_S)
             pools = {name for name in asked if len(table.pools.get(name, ())) > 1}
-            busy = without_kind(await caddy.busy_instances()) if pools else set()
+            busy: set[str] = set()
+            frontends = []
+            if pools:
+                busy = without_kind(await caddy.busy_instances())
+                frontends = [frontend for frontend in table.config.frontends if frontend.pool in pools]
             responded, abandoned = map(without_kind, self._log.take_instances())
-            frontends = (
-                [frontend for frontend in table.config.frontends if frontend.pool in pools] if pools else []
-            )
             self._outliers.observe(frontends, busy=busy, responded=responded, abandoned=abandoned)
 
     def end_predecessors(self) -> None:
@@ -177,7 +195,10 @@ class Ingress:
             handover.kill(self._predecessors.pop())
 
     def _exited(self, code: int, hang: str) -> None:
-        """Caddy restarts before the agent polls again, so the reason is kept for the next report."""
+        """Record why Caddy has ended.
+
+        Caddy restarts before the agent polls again, so the reason is kept for the next report.
+        """
         if hang:
             self._crash = f"Caddy was replaced, because {hang}"
         elif code < 0:
@@ -185,8 +206,8 @@ class Ingress:
         else:
             self._crash = f"Caddy has exited with code {code}: {self._log.last_message}"
         self._fail(self._crash)
-        for each in self._loaded.config.frontends:
-            self._log.add_error(each.route.id, self._crash, monotonic())
+        for frontend in self._loaded.config.frontends:
+            self._log.add_error(frontend.route.id, self._crash, monotonic())
 
     def _fail(self, problem: str) -> None:
         if problem != self._problem:
@@ -220,7 +241,7 @@ class Ingress:
                 self._scope.spawn(handover.retire(self._predecessors.pop(), ports), "predecessor")
 
     async def _reload(self, table: Table) -> None:
-        """Raises: OSError."""
+        """Give Caddy the routes and certificates of a table. Raises: OSError."""
         self._loader.site = self._loader.site._replace(settings=table.settings)
         if not self._loaded.is_needed and not self._predecessors:
             _check_ports(table)
@@ -243,7 +264,10 @@ def _of_process(settings: IngressNodeSettings) -> tuple[object, ...]:
 
 
 def _check_ports(table: Table) -> None:
-    """Caddy would share a port with another Caddy of the same user, and each would get some requests."""
+    """Raise OSError if a port is in use.
+
+    Caddy would share a port with another Caddy of the same user, and each would get some requests.
+    """
     settings = table.settings
     for port in (settings.http_port, settings.https_port):
         family = socket.AF_INET6 if ":" in settings.address else socket.AF_INET

@@ -37,8 +37,18 @@ class _Line(msgspec.Struct, gc=False):
 _decode = msgspec.json.Decoder(_Line).decode
 
 
+class _Counts(msgspec.Struct, gc=False):
+    """`Requests`, while they are being counted."""
+
+    total: int = 0
+    errors: int = 0
+    timed: int = 0
+    duration_us: int = 0
+    slowest_us: int = 0
+
+
 class AccessLog:
-    """Requests that match no route are ignored."""
+    """Statistics by route and by instance. Requests that match no route are ignored."""
 
     def __init__(self) -> None:
         #: the last line that was not about a request, which says why Caddy has exited.
@@ -46,7 +56,7 @@ class AccessLog:
         self._rest = b""
         #: why Caddy could not read the rest of the response whose line comes next.
         self._broken_off = ""
-        self._counts: defaultdict[str, list[int]] = defaultdict(lambda: list(Requests()))
+        self._counts: defaultdict[str, _Counts] = defaultdict(_Counts)
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
         self._succeeded: set[str] = set()
@@ -58,6 +68,7 @@ class AccessLog:
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
+        """Read the next bytes of the log, which may end within a line."""
         *lines, rest = (self._rest + data).split(b"\n")
         self._rest = rest[:_LINE_MAX]
         for text in lines:
@@ -73,12 +84,15 @@ class AccessLog:
                 self.last_message = line.msg[:300]
 
     def _count(self, line: _Line, now_s: float) -> None:
+        """Count one request. `_Line.user_id` describes the format that is taken apart here."""
         target, is_forwarded, rest = line.user_id.partition(" ")
         id_, _, instance = target.partition("|")
         instance, _, grpc_status = instance.partition("|")
         headers, _, error = rest.partition(" ")
         headers_ms, _, details = headers.partition("/")
         length, _, is_own_path = details.partition("/")
+
+        # what the request says about its instance
         if instance.startswith((WAITING, DOWN)):
             error = "no upstreams available"
         elif headers_ms and grpc_status != _DEADLINE_EXCEEDED:
@@ -88,11 +102,15 @@ class AccessLog:
                     self._responding.add(instance)
         elif instance and line.duration >= _UNANSWERED_MIN_NS:
             self._silent.add(instance)
+
+        # what it says about its route
         if is_own_path and headers_ms:
             self._note_page(id_, line.status)
-        counts, duration_us = self._counts[id_], line.duration // 1000
-        counts[0] += 1
-        counts[1] += line.status >= 500
+        duration_us = line.duration // 1000
+        counts = self._counts[id_]
+        counts.total += 1
+        if line.status >= 500:
+            counts.errors += 1
         if headers_ms and line.status < 400 and not error:
             self._succeeded.add(id_)
         if not is_forwarded:
@@ -114,9 +132,9 @@ class AccessLog:
             with suppress(ValueError, OverflowError):
                 duration_us = int(float(headers_ms) * 1000)
             self._count_interruption(id_, now_s, has_length=bool(length))
-        counts[2] += 1
-        counts[3] += duration_us
-        counts[4] = max(counts[4], duration_us)
+        counts.timed += 1
+        counts.duration_us += duration_us
+        counts.slowest_us = max(counts.slowest_us, duration_us)
 
     def _note_page(self, id_: str, status: int) -> None:
         if 200 <= status < 400:
@@ -143,36 +161,38 @@ class AccessLog:
 
     def take(self) -> tuple[dict[str, Requests], dict[str, int]]:
         """The requests since the last call, and how many of them Caddy has refused or redirected."""
-        found = {id_: Requests(*each) for id_, each in self._counts.items()}, dict(self._unforwarded)
+        requests = {id_: Requests(*msgspec.structs.astuple(counts)) for id_, counts in self._counts.items()}
+        unforwarded = dict(self._unforwarded)
         self._counts.clear()
         self._unforwarded.clear()
-        return found
+        return requests, unforwarded
 
     def take_abandoned(self) -> dict[str, int]:
         """How many requests since the last call were given up by a waiting client, or by the responding instance."""
-        found = dict(self._abandoned)
+        taken = dict(self._abandoned)
         self._abandoned.clear()
-        return found
+        return taken
 
     def take_succeeded(self) -> tuple[str, ...]:
         """The routes whose instances have given a status below 400 since the last call."""
-        found = tuple(self._succeeded)
+        taken = tuple(self._succeeded)
         self._succeeded.clear()
-        return found
+        return taken
 
     def take_instances(self) -> tuple[set[str], set[str]]:
         """The instances that have responded since the last call, and those for which a client has waited in vain."""
-        found = self._responding, self._silent
+        taken = self._responding, self._silent
         self._responding, self._silent = set(), set()
-        return found
+        return taken
 
     def take_missing_pages(self) -> tuple[str, ...]:
         """The routes whose own path has begun to get a 404 since the last call."""
-        found = tuple(self._missing_pages)
+        taken = tuple(self._missing_pages)
         self._missing_pages.clear()
-        return found
+        return taken
 
     def errors(self, now_s: float) -> dict[str, str]:
         """For each route, why Caddy has recently failed to forward a request."""
-        self._errors = {id_: each for id_, each in self._errors.items() if each[0] > now_s - _ERROR_KEPT_S}
+        oldest_s = now_s - _ERROR_KEPT_S
+        self._errors = {id_: (at_s, text) for id_, (at_s, text) in self._errors.items() if at_s > oldest_s}
         return {id_: f"{now_s - at_s:.0f} s ago, {text}" for id_, (at_s, text) in self._errors.items()}

@@ -25,16 +25,16 @@ _BATCH_S = 0.05
 
 
 class Refused(OSError):
-    """Caddy keeps its previous configuration."""
+    """Caddy has refused a request, and keeps its previous configuration."""
 
 
 def _admin_socket(ingress_pid: int) -> Path:
-    """During an upgrade, two ingress processes share the directory."""
+    """The admin socket of one Caddy. During an upgrade, two ingress processes share the directory."""
     return HOME / f"admin-{ingress_pid}.sock"
 
 
 def admin_socket_of(predecessor_pid: int) -> Path:
-    """In version 0.4, the name has no pid."""
+    """The admin socket of a predecessor's Caddy. In version 0.4, the name has no pid."""
     path = _admin_socket(predecessor_pid)
     return path if path.exists() else HOME / "admin.sock"
 
@@ -53,7 +53,10 @@ def write(name: str, text: str, settings: IngressNodeSettings) -> None:
 
 
 def _executable(path: str, fd: int) -> str:
-    """The descriptor works in a directory that only root can enter, but `top` shows its number as the name."""
+    """The path to execute: the program's own if every user can reach it, and else that of its descriptor.
+
+    The descriptor works in a directory that only root can enter, but `top` shows its number as the name.
+    """
     folders = Path(path).absolute().parents
     with suppress(OSError):
         if all(folder.stat().st_mode & stat.S_IXOTH for folder in (*folders, *Path(path).resolve().parents)):
@@ -78,7 +81,9 @@ async def running(
         os.chown(HOME, settings.uid, settings.uid)
     with open(settings.caddy, "rb") as program:
         process = await asyncio.create_subprocess_exec(
-            *("caddy", command, *options),
+            "caddy",
+            command,
+            *options,
             executable=_executable(settings.caddy, program.fileno()),
             pass_fds=[program.fileno()],
             cwd=HOME,
@@ -103,7 +108,8 @@ async def running(
 
 def log_pipe(on_data: Callable[[bytes], None]) -> int:
     """The writing end of a pipe that is read as long as the event loop runs."""
-    loop, (reading, writing) = asyncio.get_running_loop(), os.pipe()
+    loop = asyncio.get_running_loop()
+    reading, writing = os.pipe()
     with suppress(OSError):
         fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
 
@@ -117,7 +123,7 @@ def log_pipe(on_data: Callable[[bytes], None]) -> int:
 
 
 async def version(settings: IngressNodeSettings) -> Version:
-    """Raises: OSError."""
+    """Ask the program for its version. Raises: OSError."""
     async with (
         asyncio.timeout(_LOAD_S),
         running(settings, "version", None, asyncio.subprocess.PIPE) as process,
@@ -129,18 +135,21 @@ async def version(settings: IngressNodeSettings) -> Version:
 
 
 async def is_valid(settings: IngressNodeSettings, config: Json) -> bool:
-    """Raises: OSError."""
+    """Whether `caddy validate` accepts the configuration. Raises: OSError."""
     async with asyncio.timeout(_LOAD_S), running(settings, "validate", config) as process:
         return await process.wait() == 0
 
 
 async def load(config: Json) -> None:
-    """Raises: OSError."""
+    """Replace the configuration of the running Caddy. Raises: OSError."""
     await _ask("POST /load", _encoded(config), _LOAD_S)
 
 
 async def ping() -> None:
-    """Any response counts. A request for the configuration would wait for a reload. Raises: OSError."""
+    """Check that Caddy responds.
+
+    Any response counts. A request for the configuration would wait for a reload. Raises: OSError.
+    """
     with suppress(Refused):
         await _ask("GET /reverse_proxy/upstreams", b"", _LOAD_S)
 
@@ -148,18 +157,24 @@ async def ping() -> None:
 async def busy_instances() -> set[str]:
     """The names of the instances that have open requests; none if Caddy does not say."""
     with suppress(OSError, ValueError):
-        found = json.loads(await _ask("GET /reverse_proxy/upstreams", b"", _QUERY_S))
-        return {instance["address"] for instance in found if instance["num_requests"]}
+        instances = json.loads(await _ask("GET /reverse_proxy/upstreams", b"", _QUERY_S))
+        return {instance["address"] for instance in instances if instance["num_requests"]}
     return set()
 
 
 async def stop_listening(predecessor_pid: int) -> None:
-    """The Caddy of that ingress process still completes its requests. Raises: OSError."""
+    """Close the ports of a predecessor.
+
+    The Caddy of that ingress process still completes its requests. Raises: OSError.
+    """
     await _ask("POST /config/apps", b"{}", _STOP_S, admin_socket_of(predecessor_pid))
 
 
 async def _ask(request: str, body: bytes, deadline_s: float, socket: Path | None = None) -> str:
-    """Waits for a Caddy that is starting. Raises: OSError."""
+    """Send a request to the admin API, and return the response's body.
+
+    Waits for a Caddy that is starting. Raises: OSError.
+    """
     # without must-revalidate, Caddy would not read a changed file again
     head = (
         f"{request} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\n"

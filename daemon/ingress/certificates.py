@@ -18,7 +18,10 @@ _REFUSED = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n"
 
 
 class CertificateServer:
-    """Any local program can connect, so the URL has a secret. A request has at most the 64 KiB of a stream's limit."""
+    """Serves certificates with their keys to Caddy.
+
+    Any local program can connect, so the URL has a secret. A request has at most the 64 KiB of a stream's limit.
+    """
 
     def __init__(self) -> None:
         self.secret = secrets.token_hex(16)
@@ -34,10 +37,10 @@ class CertificateServer:
         writer.close()
 
     def response(self, request: bytes) -> bytes:
-        found = _REQUEST.match(request)
-        if found is None or not secrets.compare_digest(found["secret"], self.secret.encode()):
+        match = _REQUEST.match(request)
+        if match is None or not secrets.compare_digest(match["secret"], self.secret.encode()):
             return _REFUSED
-        host = found["host"].decode(errors="replace").lower()
+        host = match["host"].decode(errors="replace").lower()
         pair = self.config.certificates.get(host, self.config.default_certificate)
         if pair is None:
             return _REFUSED
@@ -46,9 +49,10 @@ class CertificateServer:
 
 
 def tls_app(config: IngressConfig, site: Site) -> Json:
+    """Caddy's `tls` app: it fetches certificates on demand if it can, and else gets all of them here."""
     if not site.has(DYNAMIC):
         pairs = dict.fromkeys((*config.certificates.values(), config.default_certificate))
-        return static_app(*filter(None, pairs))
+        return static_app(*(pair for pair in pairs if pair is not None))
     policy = {
         "get_certificate": [{"via": "http", "url": site.certificates_url}],
         "disable_ocsp_stapling": True,

@@ -47,6 +47,7 @@ def base_config(site: Site) -> Json:
 
 
 def caddy_config(config: IngressConfig, site: Site) -> Json:
+    """The whole configuration: one server for HTTP, and one for HTTPS."""
     settings = site.settings
     secure_hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls != NO_TLS}
     ended_tls = proxies.ended_tls(site)
@@ -61,7 +62,7 @@ def caddy_config(config: IngressConfig, site: Site) -> Json:
             redirect = _redirect("https", frontend.redirect_to or route.host, settings)
             plain += _logged(route, _when(unencrypted, redirect))
             if ended_tls is None:
-                continue
+                continue  # all requests are redirected, because no proxy in front ends TLS
         plain += _logged(route, *rules)
 
     servers = {
@@ -109,7 +110,10 @@ def _server(port: int, rules: list[Json], config: IngressConfig, site: Site) -> 
 
 
 def _challenges(config: IngressConfig) -> Iterator[Json]:
-    """Only this cluster's account can use such a response, so it is safe for any token (RFC 8555, 8.1)."""
+    """The route that responds to ACME's HTTP challenges, if a host needs it.
+
+    Only this cluster's account can use such a response, so it is safe for any token (RFC 8555, 8.1).
+    """
     hosts = sorted({frontend.route.host for frontend in config.frontends if frontend.route.tls == ACME})
     if hosts and config.thumbprint:
         token = {"name": "token", "pattern": f"^{re.escape(CHALLENGE_PATH)}([A-Za-z0-9_-]+)$"}
@@ -146,7 +150,8 @@ def _respond(status: int | str, body: str, headers: Json | None = None) -> Json:
 
 def _redirect(scheme: str, host: str, settings: IngressNodeSettings) -> Json:
     http_port, https_port = settings.public_ports
-    port, usual = (https_port, 443) if scheme == "https" else (http_port, 80)
+    port = https_port if scheme == "https" else http_port
+    usual = 443 if scheme == "https" else 80
     origin = f"{scheme}://{host}" if port == usual else f"{scheme}://{host}:{port}"
     return _respond(308, "", {"Location": [origin + "{http.request.uri}"]})
 
@@ -168,6 +173,7 @@ def _rules(config: IngressConfig, site: Site) -> Iterator[tuple[Frontend, Json, 
 
 
 def _refusals(frontend: Frontend, match: Json, site: Site) -> Iterator[Json]:
+    """Caddy's routes that enforce `allow` and `basic_auth`."""
     route = frontend.route
     if route.allow:
         for unknown in proxies.unknown_client(site):
@@ -184,7 +190,9 @@ def _refusals(frontend: Frontend, match: Json, site: Site) -> Iterator[Json]:
 
 
 def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) -> Iterator[Json]:
-    route, authority = frontend.route, frontend.transport.authority
+    """Caddy's routes that redirect or forward the requests of a frontend."""
+    route = frontend.route
+    authority = frontend.transport.authority
     if frontend.redirect_to:
         if ended_tls := proxies.ended_tls(site):
             yield _when(match | ended_tls, _redirect("https", frontend.redirect_to, site.settings))

@@ -45,7 +45,8 @@ class ErrorWindow:
 
     def __init__(self) -> None:
         self._samples: deque[_Sample] = deque()
-        self._was_quick = self._has_long_requests = False
+        self._was_quick = False
+        self._has_long_requests = False
         #: since a request has last ended: how often others have arrived, and when first and last.
         self._arrivals = 0
         self._first_arrival_s = self._last_arrival_s = 0.0
@@ -64,19 +65,25 @@ class ErrorWindow:
     def note_arrivals(
         self, now_s: float, ended: Requests | None, *, has_arrivals: bool, has_success: bool = False
     ) -> None:
-        """Patient clients of an instance that hangs never show in the log. `ended`: None if no forwarded one has."""
+        """Count how often requests have arrived since one has last ended.
+
+        The log cannot show a hang, because it has only ended requests. `ended`: the forwarded ones of this
+        interval; None if there are none.
+        """
         if self._hangs(now_s):
             self._samples.clear()  # what succeeded before is no evidence of a recovery
             # an uptime monitor may get its response while all others keep piling up
             is_growing = now_s - self._grown_s < _BURST_S
             if ended is not None and has_success and (is_growing or self._may_predate_hang(now_s, ended)):
-                ended = None
+                ended = None  # these are no sign of a recovery
         elif ended is not None and has_success:
             self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
         if ended is not None:
             total, errors, timed, _, longest_us = ended
-            self._has_long_requests |= timed < total or longest_us >= _HANG_S * 1e6
-            self._was_quick |= timed > 0 and not errors and longest_us < QUICK_US
+            if timed < total or longest_us >= _HANG_S * 1e6:
+                self._has_long_requests = True
+            if timed > 0 and not errors and longest_us < QUICK_US:
+                self._was_quick = True
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
         if ended is None and has_arrivals:
@@ -92,39 +99,44 @@ class ErrorWindow:
         return self._stalls is not None or now_s - self._last_arrival_s < _HANG_S
 
     def forget_failures(self) -> None:
-        """For new instances. How quickly the route should respond stays known."""
+        """Begin anew, for new instances. How quickly the route should respond stays known."""
         self._samples.clear()
         self._arrivals = 0
 
     def add(
         self, now_s: float, requests: int, errors: int, abandoned: int, *, has_success: bool = False
     ) -> None:
-        """`errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response."""
+        """Add the requests of one interval, and drop those that are no longer recent.
+
+        `errors`: those with a 5xx status. `abandoned`: those that were given up without a whole response.
+        """
         if requests > 0:
             self._samples.append(_Sample(now_s, requests, min(errors, requests), abandoned, has_success))
         self._samples = deque(self._latest(now_s, _WINDOW_S))
 
     def rate(self, now_s: float) -> ErrorRate:
+        """Judge the route: it fails if it hangs, or if many requests have failed for some time, and still do."""
         if self._hangs(now_s):
             return ErrorRate(requests=self._arrivals, errors=self._arrivals, is_failing=True, hangs=True)
         samples = self._samples
-        requests = sum(each.requests for each in samples)
+        requests = sum(sample.requests for sample in samples)
         # some long polls are abandoned all the time, so those count only if over a quarter of the requests fail
-        are_many = 4 * sum(each.errors + each.abandoned for each in samples) > requests
+        are_many = 4 * sum(sample.errors + sample.abandoned for sample in samples) > requests
 
         def failed(sample: _Sample) -> int:
             return min(sample.requests, sample.errors + sample.abandoned) if are_many else sample.errors
 
         errors = sum(map(failed, samples))
-        times = [each.time_s for each in samples if failed(each)]
-        share = _SHARE_MIN if any(each.has_success for each in samples) else _SHARE_WITHOUT_SUCCESS
-        is_high = errors >= max(_ERRORS_MIN, share * requests) and times[-1] - times[0] >= _BURST_S
+        times = [sample.time_s for sample in samples if failed(sample)]
+        share = _SHARE_MIN if any(sample.has_success for sample in samples) else _SHARE_WITHOUT_SUCCESS
+        has_lasted = bool(times) and times[-1] - times[0] >= _BURST_S
+        is_high = has_lasted and errors >= max(_ERRORS_MIN, share * requests)
         latest = self._latest(now_s, _BURST_S)
         return ErrorRate(
             requests=requests,
             errors=errors,
             is_failing=is_high and any(map(failed, latest)),
-            has_success=any(each.has_success for each in latest),
+            has_success=any(sample.has_success for sample in latest),
             is_stale=bool(samples) and now_s - samples[-1].time_s > _HANG_S,
         )
 
@@ -136,6 +148,7 @@ class ErrorWindow:
         return now_s - self._first_arrival_s >= usual_s + _HANG_S
 
     def _hangs(self, now_s: float) -> bool:
+        """Whether enough requests have been waiting for long enough to call it a hang."""
         if not self.may_hang(now_s):
             return False
         waiting = self._arrivals
@@ -149,13 +162,14 @@ class ErrorWindow:
         return waiting >= _ARRIVALS_MIN and self._last_arrival_s - self._first_arrival_s >= _HANG_S
 
     def _latest(self, now_s: float, period_s: float) -> list[_Sample]:
-        found: list[_Sample] = []
+        """The samples of the last period, and earlier ones until there are enough requests. Oldest first."""
+        newest_first: list[_Sample] = []
         requests = 0
         for sample in reversed(self._samples):
             # by the last request, because silence is no recovery
-            is_enough = requests >= _REQUESTS_MIN and found[0].time_s - sample.time_s > period_s
+            is_enough = requests >= _REQUESTS_MIN and newest_first[0].time_s - sample.time_s > period_s
             if is_enough or now_s - sample.time_s > _KEPT_S:
                 break
-            found.append(sample)
+            newest_first.append(sample)
             requests += sample.requests
-        return found[::-1]
+        return newest_first[::-1]

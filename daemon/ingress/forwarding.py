@@ -76,8 +76,9 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
     route = frontend.route
     if route.canary_percent:
         canaries = _handler(frontend, CANARY, config, site)
-        # the id of a request is random
-        drawn: Json = {"expression": f'{{http.request.uuid}} < "{0xFFFF * route.canary_percent // 100:04x}g"'}
+        # the id of a request is random hex, so this share of all ids sorts before the threshold
+        threshold = 0xFFFF * route.canary_percent // 100
+        drawn: Json = {"expression": f'{{http.request.uuid}} < "{threshold:04x}g"'}
         if route.sticky == BY_COOKIE:
             yield _has_cookie(_cookie(route, CANARY)), _handler(frontend, ALL, config, site)
             drawn["not"] = [_has_cookie(_cookie(route, ""))]
@@ -86,7 +87,10 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
 
 
 def _cookie(route: Route, subset: str) -> str:
-    """Each route has its own, because Caddy sets it for all paths of the host."""
+    """The name of a sticky route's cookie.
+
+    Each route has its own, because Caddy sets it for all paths of the host.
+    """
     cohort = CANARY if subset else ""
     return f"encamp-{cohort}{hashlib.sha256(route.id.encode()).hexdigest()[:8]}"
 
@@ -110,10 +114,10 @@ def _policy(frontend: Frontend, subset: str, site: Site) -> Json:
 
 
 def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site) -> Json:
-    """`subset`: `ALL`, `CANARY` or ""."""
+    """The handler that forwards to a pool. `subset`: `ALL`, `CANARY`, or "" for all but the canaries."""
     route = frontend.route
     headers = proxies.request_headers(route.path if route.strips_prefix else "", site)
-    headers["X-Real-Ip"][0] += _INVALID
+    headers["X-Real-Ip"][0] += _INVALID  # empty, unless the pool has no instance
     # a sticky client is bound to the name of its instance
     kind = "" if route.sticky else _KIND
     handler = {
@@ -144,7 +148,7 @@ def _resolver(site: Site) -> Json:
 
 
 def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:
-    found: Json = {
+    options: Json = {
         "protocol": "http",
         "resolver": _resolver(site),
         "dial_timeout": "1500ms",
@@ -154,10 +158,10 @@ def _transport(transport: Transport, config: IngressConfig, site: Site) -> Json:
         "versions": ["1.1"],
     }
     if transport.is_http2:
-        found["versions"] = ["2"] if transport.authority else ["h2c", "2"]
+        options["versions"] = ["2"] if transport.authority else ["h2c", "2"]
     if transport.authority:
-        found["tls"] = _tls(transport, config, site)
-    return found
+        options["tls"] = _tls(transport, config, site)
+    return options
 
 
 def _tls(transport: Transport, config: IngressConfig, site: Site) -> Json:

@@ -27,7 +27,7 @@ _POLL_S = 2.0
 
 def other_processes(directory: Path) -> list[psutil.Process]:
     """The ingress processes of this directory, without the calling one. Blocking."""
-    found = []
+    processes = []
     for pid in psutil.pids():
         with suppress(OSError, psutil.Error):
             process = psutil.Process(pid)
@@ -36,8 +36,8 @@ def other_processes(directory: Path) -> list[psutil.Process]:
                 and INGRESS.module in process.cmdline()
                 and directory.samefile(f"/proc/{pid}/cwd")
             ):
-                found.append(process)
-    return found
+                processes.append(process)
+    return processes
 
 
 def program_of(processes: list[psutil.Process]) -> str:
@@ -56,6 +56,7 @@ def kill(process: psutil.Process) -> None:
 
 
 async def retire(process: psutil.Process, ports: tuple[int, ...]) -> None:
+    """Let a predecessor stop listening and finish its requests, and then kill it."""
     try:
         await asyncio.sleep(OVERLAP_S)
         await caddy.stop_listening(process.pid)

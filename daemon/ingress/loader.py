@@ -28,7 +28,7 @@ class Loader:
         self._source = None
 
     async def load(self, config: IngressConfig) -> None:
-        """Raises: OSError."""
+        """Reload Caddy, unless it has this configuration already. Raises: OSError."""
         if self._source_of(config) != self._source:
             self.forget()  # after a timeout, nobody knows which configuration Caddy has
             await self._send(config)
@@ -40,6 +40,7 @@ class Loader:
         return config, self.site.settings
 
     async def _send(self, config: IngressConfig) -> None:
+        """Load the configuration, in the form for ever older versions while Caddy refuses an unknown field."""
         while True:
             site = self.site._replace(reloads=self.site.reloads + 1)
             wanted = caddy_config(config, site)
@@ -65,7 +66,7 @@ class CertificateFilter:
         return not self._accepted.get(pair, True)
 
     async def apply(self, config: IngressConfig, program: IngressNodeSettings) -> IngressConfig:
-        """Raises: OSError."""
+        """The configuration without rejected certificates. Caddy validates each only once. Raises: OSError."""
         hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls not in TLS_MODES}
         own = {pair for host, pair in config.certificates.items() if host in hosts}
         self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}

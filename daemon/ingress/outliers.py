@@ -43,7 +43,7 @@ def _now_s() -> float:
 
 
 class Outliers:
-    """The probes run in `scope`."""
+    """Probes suspect instances, and ejects those that hang. The probes run in `scope`."""
 
     def __init__(self, scope: Scope, table: Callable[[], Table], probe: Probe) -> None:
         self._scope = scope
@@ -67,7 +67,10 @@ class Outliers:
         responded: set[str],
         abandoned: Collection[str],
     ) -> None:
-        """Called at each tick with the routes that are in use. `busy`: the instances that have open requests."""
+        """Probe the instances that a client has given up on, or that were busy and silent for two ticks.
+
+        Called at each tick with the routes that are in use. `busy`: the instances that have open requests.
+        """
         if abandoned or self._timeouts:
             self._count_timeouts(frontends, responded, abandoned)
         for name in responded & self._examined.keys():
@@ -104,11 +107,13 @@ class Outliers:
         """By route: the addresses of the instances that have long been ejected."""
         lasting = {instance for instance, at_s in self._ejected.items() if at_s < _now_s() - _REPORTED_S}
         lasting |= self._timeouts.repeated()
-        found = {}
+        if not lasting:
+            return {}
+        by_route = {}
         for frontend in self._table().config.frontends:
-            if lasting and (own := sorted(lasting.intersection(self._pool(frontend)))):
-                found[frontend.route.id] = tuple(host_port(each.address, each.port) for each in own)
-        return found
+            if instances := sorted(lasting.intersection(self._pool(frontend))):
+                by_route[frontend.route.id] = tuple(host_port(each.address, each.port) for each in instances)
+        return by_route
 
     def _pool(self, frontend: Frontend) -> tuple[Upstream, ...]:
         return self._table().pools.get(frontend.pool, ())
@@ -117,6 +122,7 @@ class Outliers:
         return await self._probe(instance, frontend, self._table().config)
 
     async def _examine(self, instance: Upstream, frontend: Frontend) -> None:
+        """Probe an instance until it responds. An ejection lasts only as long as this call."""
         try:
             await first(self._await_response(instance, frontend), self._eject_later(instance, frontend))
             self._cleared_s[_name(instance)] = _now_s()
@@ -129,7 +135,10 @@ class Outliers:
             await asyncio.sleep(_PATIENCE_S)
 
     async def _eject_later(self, instance: Upstream, frontend: Frontend) -> None:
-        """Returns if no other instance responds either, or when this one has left its pool."""
+        """After some patience, eject the instance if one of its peers responds.
+
+        Returns if no other instance responds either, or when this one has left its pool.
+        """
         await asyncio.sleep(_STICKY_PATIENCE_S if frontend.route.sticky else _PATIENCE_S)
         peers = [peer for peer in self._pool(frontend) if peer != instance and peer not in self._ejected]
         random.shuffle(peers)

@@ -58,7 +58,10 @@ async def status_of(instance: Upstream, method: str, frontend: Frontend, config:
 async def _connected(
     instance: Upstream, frontend: Frontend, config: IngressConfig
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    """The deadline includes the block. Raises: OSError, ValueError."""
+    """A connection to an instance, with TLS if its route uses that.
+
+    The deadline includes the block. Raises: OSError, ValueError.
+    """
     transport = frontend.transport
     tls = None
     if transport.authority:

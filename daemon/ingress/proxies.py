@@ -35,7 +35,10 @@ _HAS_UNREADABLE_ENTRY = {
 
 
 def _ranges(networks: Iterable[str]) -> list[str]:
-    """A proxy that listens on IPv6 may write an IPv4 address in its mapped form."""
+    """The networks, with each of IPv4 also in its IPv6-mapped form.
+
+    A proxy that listens on IPv6 may write an IPv4 address in its mapped form.
+    """
     ranges = []
     for network in map(ip_network, networks):
         ranges.append(str(network))
@@ -69,12 +72,12 @@ def server_options(site: Site) -> Json:
 
 
 def client_address(site: Site) -> str:
-    """A placeholder."""
+    """Caddy's placeholder for the address of the client."""
     return "{http.vars.client_ip}" if _trusts_headers(site) else "{http.request.remote.host}"
 
 
 def client_in(networks: Iterable[str], site: Site) -> Json:
-    """A matcher."""
+    """A matcher for the clients in these networks."""
     return {"client_ip": {"ranges": _ranges(networks)}} if _trusts_headers(site) else _peer_in(networks)
 
 

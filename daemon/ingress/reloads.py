@@ -30,7 +30,10 @@ def _is_wildcard(address: str) -> bool:
 
 
 def listen_address(port: int, site: Site) -> str:
-    """Caddy delays the end of a server only if its address goes away, so two spellings of it alternate. Pure."""
+    """The address for the next reload.
+
+    Caddy delays the end of a server only if its address goes away, so two spellings of it alternate. Pure.
+    """
     address = site.settings.address
     if _is_wildcard(address):
         spellings = f":{port}", f"0.0.0.0:{port}"

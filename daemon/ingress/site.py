@@ -32,7 +32,7 @@ class Site(NamedTuple):
         return self.version >= feature
 
     def older(self) -> Site:
-        """For a Caddy that has refused an option of the version that it was taken for."""
+        """The site with the next lower version, for a Caddy that has refused an option of its presumed one."""
         version = max(each for each in (OLDEST, STREAMS, PROXIES) if each < self.version)
         return self._replace(version=version)
 
@@ -51,5 +51,7 @@ class Site(NamedTuple):
 
 def version_in(output: str) -> Version:
     """Reads the output of `caddy version`. Some builds do not know theirs."""
-    found = re.match(r"v?(2)\.(\d+)\.(\d+)", output)
-    return (int(found[1]), int(found[2]), int(found[3])) if found else PROXIES
+    match = re.match(r"v?2\.(?P<minor>\d+)\.(?P<patch>\d+)", output)
+    if match is None:
+        return PROXIES
+    return 2, int(match["minor"]), int(match["patch"])

@@ -40,11 +40,17 @@ class Suspicion:
 
     @property
     def method(self) -> str:
-        """A GET might be a long poll itself, whereas any response to OPTIONS shows that the instance does not hang."""
+        """The HTTP method of the probes.
+
+        A GET might be a long poll itself, whereas any response to OPTIONS shows that the instance does not hang.
+        """
         return "OPTIONS" if self.symptom is Symptom.OPEN_REQUEST else "GET"
 
     def note_probes(self, began_s: float, method: str, statuses: list[int | None]) -> None:
-        """`statuses`: one for each instance that was asked; None if it gave no response."""
+        """Record a round of probes, which fails only if all of them do.
+
+        `statuses`: one for each instance that was asked; None if it gave no response.
+        """
         self.due_s = began_s + INTERVAL_S
         if all(self._is_failure(method, status) for status in statuses):
             self._failures += 1

@@ -49,17 +49,22 @@ class Timeouts:
         *,
         is_sticky: bool = False,
     ) -> None:
-        """`responded` and `timed_out`: instances of this pool, since the last call."""
+        """Count timeouts, and eject an instance that has several in a row while others respond.
+
+        `responded` and `timed_out`: instances of this pool, since the last call.
+        """
         # on a sticky route, one client with slow requests must not soon cost the others their sessions
         is_usual = is_sticky or not self._refuted_s.keys().isdisjoint(pool)
         needed = _IN_A_ROW_IF_USUAL if is_usual else _IN_A_ROW
         for instance in pool:
             if instance in responded:
-                if self._series.pop(instance, None) or instance in timed_out:
+                ended_series = self._series.pop(instance, None)
+                if ended_series is not None or instance in timed_out:
                     self._refuted_s[instance] = now_s
                 continue
             series = self._series.get(instance, _Series())
-            series.is_alone |= bool(responded)
+            if responded:
+                series.is_alone = True
             # an instance can be in several pools
             if instance not in timed_out or now_s <= max(series.until_s, series.last_s):
                 continue
@@ -67,7 +72,7 @@ class Timeouts:
             series.count += 1
             series.last_s = now_s
             if series.count >= needed and series.is_alone:
-                series.ejection_s = min(2 * series.ejection_s or _FIRST_S, _LONGEST_S)
+                series.ejection_s = min(2 * series.ejection_s, _LONGEST_S) if series.ejection_s else _FIRST_S
                 series.until_s = now_s + series.ejection_s
                 series.is_alone = False
 
@@ -75,12 +80,17 @@ class Timeouts:
         self._series.pop(instance, None)
 
     def expire(self, now_s: float, listed: Collection[Upstream]) -> None:
-        """`listed`: the instances of all pools. One that returns to its pool has been restarted or replaced."""
-        self._refuted_s = {each: at_s for each, at_s in self._refuted_s.items() if at_s > now_s - _USUAL_S}
+        """Forget old timeouts, and those of instances that are no longer listed.
+
+        `listed`: the instances of all pools. One that returns to its pool has been restarted or replaced.
+        """
+        self._refuted_s = {
+            instance: at_s for instance, at_s in self._refuted_s.items() if at_s > now_s - _USUAL_S
+        }
         self._series = {
-            each: series
-            for each, series in self._series.items()
-            if each in listed and series.last_s > now_s - _KEPT_S
+            instance: series
+            for instance, series in self._series.items()
+            if instance in listed and series.last_s > now_s - _KEPT_S
         }
 
     def is_ejected(self, instance: Upstream, now_s: float) -> bool:

@@ -41,7 +41,10 @@ _WAITING_S = 30.0
 def chosen(
     pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, subset: str
 ) -> list[Upstream]:
-    """`subset`: `ALL`, `CANARY` or "". If nothing responds, the probes may be wrong, and all are tried. Pure."""
+    """The instances that get requests.
+
+    `subset`: `ALL`, `CANARY` or "". If nothing responds, the probes may be wrong, and all are tried. Pure.
+    """
     allowed = [each for each in pool if subset or not each.is_canary]
     reachable = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
     alive = [each for each in reachable if each not in ejected] or reachable
@@ -52,7 +55,10 @@ def chosen(
 
 @lru_cache(8192)
 def _response(query: bytes, upstreams: tuple[Upstream, ...], substitute: str) -> bytes:
-    """Both messages lack their id. `substitute`: the name for an empty pool. Raises: DNSException, ValueError."""
+    """The response to a DNS query: the instances for SRV, and else the address that the name encodes.
+
+    Both messages lack their id. `substitute`: the name for an empty pool. Raises: DNSException, ValueError.
+    """
     response = dns.message.make_response(dns.message.from_wire(b"\0\0" + query))
     response.flags |= dns.flags.AA
     (question,) = response.question
@@ -94,6 +100,7 @@ class Upstreams:
         }
 
     def _substitute(self, name: str, now_s: float) -> str:
+        """The name in the record of an empty pool; "": it gets no record."""
         if now_s - self._empty_since_s.get(name, now_s) > _WAITING_S:
             return DOWN
         return WAITING if self.keeps_bodies else ""
@@ -106,7 +113,8 @@ class Upstreams:
         """Respond to one query."""
         with suppress(OSError, EOFError, ValueError, IndexError, dns.exception.DNSException):
             async with asyncio.timeout(_DEADLINE_S):
-                query = await reader.readexactly(min(512, int.from_bytes(await reader.readexactly(2))))
+                length = int.from_bytes(await reader.readexactly(2))
+                query = await reader.readexactly(min(512, length))
             # the first label follows the header. Reading it here lets the cache save the parsing, too
             label = query[13 : 13 + query[12]].decode()
             name = label.rpartition("-")[2]
@@ -114,30 +122,33 @@ class Upstreams:
                 self._asked[name] = monotonic()
             pool = self.pools.get(name, ())
             ejected = set(filter(self.is_ejected, pool))
-            found = chosen(pool, self._silent, ejected, subset=label.removesuffix(name))
+            instances = chosen(pool, self._silent, ejected, subset=label.removesuffix(name))
             if name in self.sticky_pools:
-                found = found[:_STICKY_RECORDS_MAX]
-            elif len(found) > _RECORDS_MAX:
-                found = random.sample(found, _RECORDS_MAX)
-            substitute = "" if found else self._substitute(name, monotonic())
-            response = query[:2] + _response(query[2:], tuple(found), substitute)
+                instances = instances[:_STICKY_RECORDS_MAX]
+            elif len(instances) > _RECORDS_MAX:
+                instances = random.sample(instances, _RECORDS_MAX)
+            substitute = "" if instances else self._substitute(name, monotonic())
+            response = query[:2] + _response(query[2:], tuple(instances), substitute)
             writer.write(len(response).to_bytes(2) + response)
         writer.close()
 
     async def probe(self) -> None:
-        """Runs for ever."""
+        """Keep connecting to the machines of the pools that are in use. Runs for ever."""
         async with Scope("probes") as scope:
             while True:
                 self._asked = {
                     name: at_s for name, at_s in self._asked.items() if at_s > monotonic() - _IN_USE_S
                 }
                 ports = defaultdict(list)
-                for pool in (self.pools.get(name, ()) for name in self._asked):
-                    for each in pool if len({each.address for each in pool}) > 1 else ():
-                        ports[each.address].append(each.port)
+                for name in self._asked:
+                    pool = self.pools.get(name, ())
+                    if len({instance.address for instance in pool}) <= 1:
+                        continue  # there is no other machine to choose
+                    for instance in pool:
+                        ports[instance.address].append(instance.port)
                 self._silent = {address: self._silent.get(address, 0) + 1 for address in ports}
-                for address, own in ports.items():
-                    scope.spawn(self._connect(address, random.choice(own)), "probe")
+                for address, candidates in ports.items():
+                    scope.spawn(self._connect(address, random.choice(candidates)), "probe")
                 await asyncio.sleep(max(_PROBE_S, len(ports) / _PROBES_A_SECOND))
 
     async def _connect(self, address: str, port: int) -> None:

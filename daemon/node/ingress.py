@@ -82,7 +82,8 @@ class NodeIngress:
     async def watch(self) -> None:
         """Follow the leader."""
         while self._settings.enabled:
-            table, wait_s = self._table, self._pause_s
+            table = self._table
+            wait_s = self._pause_s
             request = IngressWatchRequest(
                 node_id=self._node.node_id,
                 secret_id=self._node.secret_id,
@@ -101,16 +102,15 @@ class NodeIngress:
             if news.config is not None:
                 table = replace(table, config=news.config, config_version=news.config_version)
             if news.pools is not None:
-                # here, the loopback address of another node would lead to somebody else's port
-                own = "", self._node.node_id
-                pools = {
-                    name: tuple(each for each in pool if each.node_id in own or not is_loopback(each.address))
-                    for name, pool in news.pools.items()
-                }
+                pools = {name: tuple(filter(self._can_reach, pool)) for name, pool in news.pools.items()}
                 table = replace(table, pools=pools, pools_version=news.pools_version)
             if table is not self._table:
                 self._table = table
                 self._changed.notify()
+
+    def _can_reach(self, instance: Upstream) -> bool:
+        """False for the loopback address of another node, which here would lead to somebody else's port."""
+        return instance.node_id in ("", self._node.node_id) or not is_loopback(instance.address)
 
     async def keep_process(self) -> None:
         """Give the process each new table, and start it again if it ends. Runs for ever."""
@@ -128,20 +128,22 @@ class NodeIngress:
                 problem = str(error) or "the ingress process does not respond"
                 if problem != self._report.problem and self._table.is_needed:
                     log.warning("this node cannot serve routes: %s", problem)
-                self._given, self._report = (
-                    None,
-                    replace(self._report, problem=problem, rates=None),
-                )
+                self._given = None
+                self._report = replace(self._report, problem=problem, rates=None)
             ended = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
             await first(self._changed.wait_past(seen, self._pause_s), *ended)
 
     async def _update(self) -> None:
-        """Raises: OSError."""
-        table, process = self._table, self._process
+        """Give the process the table unless it has it, and copy its status into the report.
+
+        Raises: OSError.
+        """
+        table = self._table
+        process = self._process
         program = find_program(self._settings.caddy)
-        missing = (
-            f"Caddy is not installed: there is no program {self._settings.caddy!r}" if program is None else ""
-        )
+        missing = ""
+        if program is None:
+            missing = f"Caddy is not installed: there is no program {self._settings.caddy!r}"
         if table is self._given and process.is_stored and not process.has_ended.is_set():
             report = await process.status()
         else:
@@ -149,12 +151,15 @@ class NodeIngress:
             full = replace(
                 table, settings=replace(self._settings, caddy=self._caddy), caddy_stamp=self._stamp
             )
-            report, self._given = await process.load(full), table
+            report = await process.load(full)
+            self._given = table
             if not table.is_needed:
                 await self._end_predecessors()
         if not table.is_needed:
             report = Report(version=table.config_version, problem=missing)
-        problem = report.problem and (missing or report.problem)
+        problem = report.problem
+        if problem and missing:
+            problem = missing  # the likely cause
         if table.is_needed and problem not in ("", self._report.problem):
             log.warning("%s", problem)
         warning = report.warning
@@ -172,7 +177,7 @@ class NodeIngress:
         )
 
     def _choose_program(self, program: str | None) -> None:
-        """Another Caddy takes over from the running one. Raises: OSError."""
+        """Replace the running process if Caddy's path or file has changed. Raises: OSError."""
         if program is None:
             # a running Caddy must get new instances even while its package is being replaced
             return
@@ -185,6 +190,7 @@ class NodeIngress:
             self._stamp = stamp
 
     def _count(self, report: Report) -> None:
+        """Add the statistics of the process to the totals, the usage history, the report and the error windows."""
         if report.crash not in ("", self._report.problem):
             log.warning("%s", report.crash)
         totals = {}
@@ -196,22 +202,27 @@ class NodeIngress:
                 self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
         self.totals = totals
         rates = {
-            id_: (each.total - report.unforwarded.get(id_, 0)) / report.seconds
-            for id_, each in report.requests.items()
+            id_: (requests.total - report.unforwarded.get(id_, 0)) / report.seconds
+            for id_, requests in report.requests.items()
         }
+        # a route without new requests keeps its last verdict
         failing = dict.fromkeys(self._report.failing, True)
-        failing |= {id_: each.errors == each.total for id_, each in report.requests.items()}
+        failing |= {id_: requests.errors == requests.total for id_, requests in report.requests.items()}
         self._report = replace(
             self._report,
             rates=rates,
-            failing=tuple(filter(failing.get, report.errors)),
+            failing=tuple(id_ for id_ in report.errors if failing.get(id_)),
         )
         self._add_to_windows(report)
         self.probes.observe(report)
 
     def _add_to_windows(self, report: Report) -> None:
-        """A route without usable instances is known to fail, and new instances begin with a clean record."""
-        before, self._windows = self._windows, {}
+        """Add the report's requests to the error window of each route.
+
+        A route without usable instances is known to fail, and new instances begin with a clean record.
+        """
+        before = self._windows
+        self._windows = {}
         now_s = monotonic()
         asked = set(report.asked_pools)
         succeeded = set(report.succeeded)
@@ -239,7 +250,9 @@ class NodeIngress:
             self._windows[id_] = window, instances
 
     async def _error_rates(self) -> dict[str, ErrorRate]:
-        now_s, table = monotonic(), self._table
+        """The error rate of each route with requests. For one that may hang, its connections are examined first."""
+        now_s = monotonic()
+        table = self._table
         for frontend in table.config.frontends:
             window, _ = self._windows[frontend.route.id]
             # with HTTP/2 or TLS, the data on a connection need not be a request or its response
@@ -254,7 +267,10 @@ class NodeIngress:
         return {id_: rate for id_, rate in rates.items() if rate.requests}
 
     async def _end_predecessors(self) -> None:
-        """After an upgrade, the ingress process ends them, unless it was killed."""
+        """Kill the remaining ingress processes.
+
+        After an upgrade, the ingress process ends them, unless it was killed.
+        """
         if self._directory.exists():
             from daemon.ingress import handover
 

@@ -25,6 +25,7 @@ from daemon.notify.webhook import Webhook
 
 
 def _prepare(order: dict[str, Any]) -> Attempt:
+    """Choose how to send: as a plain webhook, to a paging service, or through any other plugin of Apprise."""
     if is_webhook(order["url"]):
         url = native_url(order["url"], is_signed=bool(order.get("secret")))
         if not url or "payload" not in order:

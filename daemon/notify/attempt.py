@@ -33,20 +33,20 @@ class Redactor:
         self.hide(order.get("secret", ""))
 
     def hide(self, secret: str) -> None:
-        """Also in the encodings in which a receiver may repeat it."""
+        """Hide the words of a secret, also in the encodings in which a receiver may repeat it."""
         forms = f"{secret} {unquote(secret)} {json.dumps(unquote(secret))}"
         self._words = self._words.union(re.findall(r"\w+", forms.lower()))
 
     def clean(self, text: str) -> str:
-        """One short line."""
+        """The text as one short line, without secrets."""
         text = re.sub(r"\w+", lambda word: "*" if self._is_secret(word[0].lower()) else word[0], text)
         text = "".join(each if each.isprintable() else " " for each in text)
         return " ".join(text.split())[:_SHOWN_LENGTH]
 
     def _is_secret(self, word: str) -> bool:
-        return word in self._words or any(
-            each in word for each in self._words if len(each) >= _DISTINCT_LENGTH
-        )
+        if word in self._words:
+            return True
+        return any(secret in word for secret in self._words if len(secret) >= _DISTINCT_LENGTH)
 
     def describe(self, error: BaseException) -> str:
         """The first cause of the failure, which each library wraps in a longer message."""
@@ -66,7 +66,10 @@ class Redactor:
 
 
 class Attempt(ABC):
-    """The constructor does all slow preparation, because only `send` counts against the deadline."""
+    """One attempt to send a message.
+
+    The constructor does all slow preparation, because only `send` counts against the deadline.
+    """
 
     def __init__(self, order: dict[str, Any]) -> None:
         self.order = order
@@ -74,7 +77,7 @@ class Attempt(ABC):
 
     @abstractmethod
     def send(self) -> Outcome:
-        """Blocks."""
+        """Send the message. Blocking."""
 
     @abstractmethod
     def interrupted(self, cause: str) -> Outcome:

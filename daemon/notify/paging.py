@@ -61,7 +61,10 @@ class Pages(Notification):
         self._sets_severity = bool(self._pager.severity) and f"{self._pager.severity}=" not in order["url"]
 
     def send(self) -> Outcome:
-        """An alert that the service rejects does not hold up the others."""
+        """Page each alert: open before resolved ones, and critical ones first.
+
+        An alert that the service rejects does not hold up the others.
+        """
         alerts = [*self.order["payload"]["alerts"], *self.order.get("unlisted", ())]
         alerts.sort(key=lambda each: (each["status"] == "resolved", each["severity"] != "critical"))
         for alert in alerts:
@@ -80,6 +83,7 @@ class Pages(Notification):
         return Outcome(cause, self.responses.retry_after_s, dict(self._paged))
 
     def _problem(self) -> str:
+        """Sum up the failures of all alerts; "" if there were none."""
         failed = [id_ for id_, problem in self._paged.items() if problem]
         if not failed:
             return ""
@@ -91,10 +95,12 @@ class Pages(Notification):
         return f"{PARTIAL}for {failed[0]}{others}, {reason}"
 
     def _page(self, alert: dict[str, Any]) -> Outcome:
+        """Open or close the incident of one alert."""
         self.responses = Responses()
         service = self._service_for(alert)
         place = f"Alert {alert['id']} in region {self.order['payload']['region']}, since {alert['since']}"
-        text = "\n".join(filter(None, (*alert["details"], alert["url"], place)))
+        lines = [*alert["details"], alert["url"], place]
+        text = "\n".join(line for line in lines if line)
         title = " ".join(alert["summary"].split())
         if 0 < service.title_maxlen < len(title):
             text = f"{title}\n{text}"
@@ -110,6 +116,7 @@ class Pages(Notification):
         return outcome
 
     def _service_for(self, alert: dict[str, Any]) -> Service:
+        """A new instance of the plugin, with the incident key and the severity of this alert."""
         # a used one would pause for a second before each request
         service = load(self.order["url"])
         pager = self._pager
@@ -119,9 +126,8 @@ class Pages(Notification):
         digest = hashlib.sha256(json.dumps(names).encode()).hexdigest()
         setattr(service, pager.key, f"encamp-{digest[:32]}")
         if self._sets_severity:
-            setattr(
-                service, pager.severity, pager.critical if alert["severity"] == "critical" else pager.warning
-            )
+            severity = pager.critical if alert["severity"] == "critical" else pager.warning
+            setattr(service, pager.severity, severity)
         if pager.api:
             # further requests with the same alias would add no responders
             service.batch_size = service.default_batch_size
@@ -135,7 +141,10 @@ class Pages(Notification):
         return self.notify(service, title, text, NotifyType.SUCCESS)
 
     def _change(self, service: Service, method: object, action: str, body: dict[str, str]) -> bool:
-        """Apprise itself changes only the incidents that it remembers, and none by its alias."""
+        """Change an incident through Opsgenie's API. Returns whether that has succeeded.
+
+        Apprise itself changes only the incidents that it remembers, and none by its alias.
+        """
         assert self._pager.api is not None
         url = f"{self._pager.api[service.region_name]}/{service.alias}/{action}"
         is_done, _ = service._fetch(method, url, body, {"identifierType": "alias"})

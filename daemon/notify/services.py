@@ -25,7 +25,7 @@ _FINAL_SMTP_STATUSES = range(550, 555)
 
 
 def load(url: str) -> Service:
-    """Raises: LookupError."""
+    """Apprise's plugin for a URL. Raises: LookupError."""
     service = apprise.Apprise.instantiate(url)
     if service is None or not service.enabled:
         raise LookupError
@@ -50,8 +50,12 @@ class Responses:
         problems.append(problem)
 
     def failure(self, fallback: str) -> Outcome:
-        """A message is retried if nobody has it, and somebody may yet take it."""
-        problem = (*self.transient, *self.final, fallback)[0]
+        """The outcome of a failed message.
+
+        A message is retried if nobody has it, and somebody may yet take it.
+        """
+        problems = self.transient + self.final
+        problem = problems[0] if problems else fallback
         if self.is_accepted_by_any:
             return Outcome(PARTIAL + problem)
         if self.final and not self.transient:
@@ -109,12 +113,15 @@ class Notification(Attempt):
         return self.failure()
 
     def failure(self) -> Outcome:
-        """Where no response explains it, Apprise's log does."""
+        """The outcome of a failed call. Where no response explains it, Apprise's log does."""
         log = self.redactor.clean(" ".join(self._log.lines))
         return self.responses.failure(log or "Apprise could not deliver the message")
 
     def _watch_targets(self) -> None:
-        """A status of 200 proves no delivery: it may be that of a login, or come with an error."""
+        """Wrap the plugin's `mark_delivered`, to learn whether any target has the message.
+
+        A status of 200 proves no delivery: it may be that of a login, or come with an error.
+        """
         plugin = type(self.service)
         original = plugin.mark_delivered
 
@@ -127,6 +134,7 @@ class Notification(Attempt):
         plugin.mark_delivered = mark_delivered
 
     def _watch_http(self) -> None:
+        """Wrap the sending of HTTP requests, to record each failure in `responses`."""
         original = HTTPAdapter.send
 
         def send(adapter: HTTPAdapter, request: Any, **options: Any) -> Any:
@@ -146,6 +154,7 @@ class Notification(Attempt):
         HTTPAdapter.send = send  # type: ignore[method-assign, assignment]
 
     def _watch_mail(self) -> None:
+        """Wrap the sending of mail, to record each refusal and delivery in `responses`."""
         original = smtplib.SMTP.sendmail
 
         def note(*refusals: tuple[int, Any]) -> None:
