@@ -36,35 +36,38 @@ class Choices:
 
 
 def own_interface(wanted: str, peer: str = "") -> Interface:
-    """The interface with this address or name; else that of the route to `peer`, or the default. Raises:
-    InvalidInput."""
-    known = sorted(machine_interfaces(), key=lambda each: ":" in each.address)
+    """The interface with this address or name; else that of the route to `peer`, or the default.
+
+    Raises: InvalidInput.
+    """
+    known = sorted(machine_interfaces(), key=lambda interface: ":" in interface.address)  # IPv4 first
     if peer and not wanted:
         family, *_, to = socket.getaddrinfo(peer, 9)[0]
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             # this only looks up the route
             probe.connect(to)
             wanted = probe.getsockname()[0]
-    usable = [each for each in known if _is_usable(each.address, wanted)]
-    if (ip := parse_ip(wanted)) and ip.is_loopback:
+    usable = [interface for interface in known if _is_usable(interface.address, wanted)]
+    ip = parse_ip(wanted)
+    if ip and ip.is_loopback:
         return Interface(name="lo", address=wanted)
     if wanted:
-        found = [each for each in usable if str(ip or wanted) in (each.address, each.name)]
+        matches = [each for each in usable if str(ip or wanted) in (each.address, each.name)]
+    elif len(usable) == 1:
+        matches = usable
     else:
-        found = [each for each in usable if each.is_default] or (usable if len(usable) == 1 else [])
-    if not found:
-        why = (
-            f"this machine has no address or interface {wanted}"
-            if wanted
-            else "this machine has no default route"
-        )
-        listed = ", ".join(
-            [*(f"{each.address} ({each.name})" for each in usable), "127.0.0.1 (only this machine)"]
-        )
-        raise InvalidInput(
-            f"{why}; use -advertise with the address at which other machines reach it: {listed}"
-        )
-    return found[0]
+        matches = [interface for interface in usable if interface.is_default]
+    if matches:
+        return matches[0]
+
+    why = (
+        f"this machine has no address or interface {wanted}"
+        if wanted
+        else "this machine has no default route"
+    )
+    choices = [f"{interface.address} ({interface.name})" for interface in usable]
+    listed = ", ".join([*choices, "127.0.0.1 (only this machine)"])
+    raise InvalidInput(f"{why}; use -advertise with the address at which other machines reach it: {listed}")
 
 
 def _is_usable(address: str, wanted: str) -> bool:
@@ -74,34 +77,35 @@ def _is_usable(address: str, wanted: str) -> bool:
 
 
 def network_settings(interface: Interface, known: Sequence[Interface], *, is_private: bool) -> dict[str, Any]:
-    """What makes tasks use its address. `is_private`: they must not follow the default route elsewhere. Pure."""
-    found = {}
+    """The settings that make tasks use the interface's address. Pure.
+
+    `is_private`: tasks must not follow the default route elsewhere.
+    """
+    settings = {}
     if is_private or not interface.is_default:
-        found["client.network_interface"] = interface.name
+        settings["client.network_interface"] = interface.name
     addresses = ordered([each.address for each in known if each.name == interface.name])
-    rivals = [
-        each
-        for each in addresses
-        if (":" in each) == (":" in interface.address) and each != interface.address
-    ]
+    is_ipv6 = ":" in interface.address
+    same_family = [address for address in addresses if (":" in address) == is_ipv6]
+    rivals = [address for address in same_family if address != interface.address]
     # the kernel's order may be another after a boot, and a floating address may be added later
     may_turn_public = not is_public(interface.address) and (is_private or any(map(is_public, rivals)))
     if interface.address in addresses[1:] or may_turn_public:
-        found["client.network_address"] = interface.address
-    if ":" in interface.address:
-        found["client.bridge_network_subnet_ipv6"] = _BRIDGE_IPV6
-    return found
+        settings["client.network_address"] = interface.address
+    if is_ipv6:
+        settings["client.bridge_network_subnet_ipv6"] = _BRIDGE_IPV6
+    return settings
 
 
 def settings_of(
     machine: Machine, choices: Choices, interface: Interface, given: Mapping[str, Any], *, is_server: bool
 ) -> dict[str, Any]:
-    """The configuration by its dotted keys. `given`: what the cluster decides."""
-    found: dict[str, Any] = {
+    """The configuration by its dotted keys, without those that are "". `given`: what the cluster decides."""
+    settings: dict[str, Any] = {
         "name": choices.name,
         "data_dir": str(machine.data_dir),
         "key_file": str(machine.config_dir / ("cluster.key" if is_server else "node.key")),
-        "server.enabled": is_server or "",
+        "server.enabled": True if is_server else "",
         "client.enabled": True,
         **network_settings(interface, machine_interfaces(), is_private=WILDCARD in given),
         **given,
@@ -109,18 +113,20 @@ def settings_of(
         'plugin "raw_exec".config.enabled': choices.raw_exec,
     }
     if is_server:
-        found |= {
+        settings |= {
             "bind_addr": interface.address,
             "server.snapshot.directory": str(machine.data_dir / "backups"),
         }
     if "http.networks" in given:
-        found |= {"http.address": interface.address, "http.loopback": True}
+        settings |= {"http.address": interface.address, "http.loopback": True}
     if "audit.enabled" in given:
         # without a limit the log would fill the disk, and then stop all changes
-        found |= {'audit.sink "file".rotate_bytes': 50_000_000, 'audit.sink "file".rotate_max_files': 30}
-    unwanted = ("client.", "plugin ") if choices.server_only else ()
-    wanted = (key for key in found if key == WILDCARD or not key.startswith(unwanted))
-    return {key: found[key] for key in wanted if found[key] != ""}
+        settings |= {'audit.sink "file".rotate_bytes': 50_000_000, 'audit.sink "file".rotate_max_files': 30}
+    if choices.server_only:
+        for key in list(settings):
+            if key.startswith(("client.", "plugin ")) and key != WILDCARD:
+                del settings[key]
+    return {key: value for key, value in settings.items() if value != ""}
 
 
 def existing(machine: Machine) -> AgentConfig | None:
@@ -136,7 +142,8 @@ def configure(machine: Machine, command: str, settings: Mapping[str, Any]) -> Ag
     """Write the configuration, and create the data directory. Raises: ConfigErrors, Conflict."""
     machine.create(machine.config_file, render(command, settings), 0o644)
     config = machine.config()
-    if has_files(data_dir := Path(config.data_dir)):
+    data_dir = Path(config.data_dir)
+    if has_files(data_dir):
         raise Conflict(
             f"{data_dir} is not empty, and may hold the data of an earlier agent; move it away first"
         )
@@ -165,10 +172,13 @@ def add_servers(machine: Machine, config: AgentConfig, servers: Sequence[str]) -
 def listening(config: AgentConfig) -> Iterator[socket.socket]:
     """Hold the ports of a server, and yield its UDP socket. Raises: Conflict, if another program has one."""
     wanted = [(name, config.listens_on(name), socket.SOCK_STREAM) for name in ("rpc", "serf", "raft")]
-    wanted += [("http", config.http.address, socket.SOCK_STREAM)] if config.http.address else []
+    if config.http.address:
+        wanted.append(("http", config.http.address, socket.SOCK_STREAM))
+    wanted.append(("serf", config.listens_on("serf"), socket.SOCK_DGRAM))
     with ExitStack() as held:
-        for name, host, kind in (*wanted, ("serf", config.listens_on("serf"), socket.SOCK_DGRAM)):
-            port, family = getattr(config.ports, name), socket.AF_INET6 if ":" in host else socket.AF_INET
+        for name, host, kind in wanted:
+            port = getattr(config.ports, name)
+            family = socket.AF_INET6 if ":" in host else socket.AF_INET
             try:
                 if kind == socket.SOCK_STREAM:
                     held.enter_context(socket.create_server((host, port), family=family))

@@ -46,11 +46,11 @@ _RETRY_S = 6.0
 
 
 def read_ticket(text: str) -> JoinTicket:
-    """Raises: InvalidInput."""
+    """Decode a join token. Raises: InvalidInput."""
     ticket = unarmor(PREFIX, text, JoinTicket, "join token")
-    if {parse_address(each).transport for each in ticket.servers} != {"tcp"} or set(
-        map(len, ticket.server_keys)
-    ) != {KEY_BYTES}:
+    transports = {parse_address(server).transport for server in ticket.servers}
+    key_lengths = {len(key) for key in ticket.server_keys}
+    if transports != {"tcp"} or key_lengths != {KEY_BYTES}:
         raise InvalidInput("the join token names no server; create another with `encamp cluster token`")
     return ticket
 
@@ -70,7 +70,9 @@ class Joiner:
         return self.call(operation, key=self.public, id=self.ticket.id, secret=self.ticket.secret, **fields)
 
     def call(self, operation: Operation[Any, A], **fields: Any) -> A:
-        """The handshake fails before anything is sent, unless the server has the key that the token names.
+        """Try the servers in turn, and again for some seconds while one of them may recover.
+
+        The handshake fails before anything is sent, unless the server has the key that the token names.
 
         Raises: the server's refusal; Unavailable.
         """
@@ -112,13 +114,16 @@ class Joiner:
         raise Unavailable("\n".join(["no server of the token can be used:", *lines]))
 
     def offer(self) -> JoinOffer:
-        """Raises: Conflict, if this machine does not fit."""
+        """Ask what the cluster offers for this token. Raises: Conflict, if this machine does not fit."""
         offer = self.present(JOIN_CHECK, knows_private_ports=True)
         _refuse(misfits(offer, LEVEL, encamp.__version__, time.time_ns()))
         return offer
 
     def check_ports(self, config: AgentConfig) -> None:
-        """A server that others cannot reach would cost the cluster its quorum. Raises: Conflict."""
+        """Check that this machine and the servers reach each other's ports.
+
+        A server that others cannot reach would cost the cluster its quorum. Raises: Conflict.
+        """
         own = {
             name: advertised(config, name, getattr(config.ports, name)) for name in ("rpc", "serf", "raft")
         }
@@ -126,36 +131,43 @@ class Joiner:
             offer = self.present(
                 JOIN_CHECK, knows_private_ports=True, listeners=tuple(own.values()), udp_listener=own["serf"]
             )
-            has_udp = bool(select.select([udp], [], [], 1.0)[0])
+            readable, _, _ = select.select([udp], [], [], 1.0)
         closed = asyncio.run(unreachable([each for server in offer.servers for each in server.listeners]))
-        found = [
+        problems = [
             f"the leader cannot connect to this machine at {at}: {why}"
             for at, why in offer.unreachable.items()
         ]
-        found += [] if has_udp else [f"no UDP datagram of the leader arrives at {own['serf']}"]
-        found += [f"this machine cannot connect to the server at {at}: {why}" for at, why in closed.items()]
-        _refuse(
-            found
-            and [*found, "open these ports between the servers, or choose another address with -advertise"]
-        )
+        if not readable:
+            problems.append(f"no UDP datagram of the leader arrives at {own['serf']}")
+        problems += [
+            f"this machine cannot connect to the server at {at}: {why}" for at, why in closed.items()
+        ]
+        if problems:
+            _refuse(
+                [*problems, "open these ports between the servers, or choose another address with -advertise"]
+            )
 
 
 def misfits(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[str]:
     """Why a machine with this feature level, version and time may not join. Pure."""
-    found = []
+    problems = []
     servers = [each.server for each in offer.servers]
     newest = max(servers, key=lambda each: each.feature_level)
     # just after an upgrade, the servers' records can still be older than the cluster's level
     is_too_new = level > max(newest.feature_level, offer.feature_level)
-    if is_too_new or (offer.role == "server" and level < offer.feature_level):
-        advice = "install that version here" + (", or upgrade the servers first" if is_too_new else "")
-        found.append(f"it has version {version} of encamp, and the cluster has {newest.version}; {advice}")
-    if abs(ahead_s := (wall_ns - offer.wall_ns) / NS_PER_S) > SKEW_MAX_S:
+    is_too_old = offer.role == "server" and level < offer.feature_level
+    if is_too_new or is_too_old:
+        advice = "install that version here"
+        if is_too_new:
+            advice += ", or upgrade the servers first"
+        problems.append(f"it has version {version} of encamp, and the cluster has {newest.version}; {advice}")
+    ahead_s = (wall_ns - offer.wall_ns) / NS_PER_S
+    if abs(ahead_s) > SKEW_MAX_S:
         way = "ahead of" if ahead_s > 0 else "behind"
-        found.append(
+        problems.append(
             f"its clock is {span(abs(ahead_s))} {way} the leader's; correct the wrong one: `timedatectl set-ntp true`"
         )
-    return found
+    return problems
 
 
 def _refuse(reasons: Sequence[str]) -> None:

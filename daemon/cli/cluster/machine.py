@@ -55,17 +55,22 @@ def wait_until(look: Callable[[], T], timeout_s: float) -> T | None:
 
 
 class Machine:
-    """`folder`: everything is below it, and the agent is a background process; None: it is a systemd service."""
+    """The machine that is being set up.
+
+    `folder`: everything is below it, and the agent is a background process; None: it is a systemd service.
+    """
 
     def __init__(self, folder: Path | None) -> None:
-        """Raises: PermissionDenied, Unavailable."""
+        """Choose the paths; a service needs root and systemd. Raises: PermissionDenied, Unavailable."""
         if folder is None and os.geteuid() != 0:
             raise PermissionDenied(
                 "installing the service needs root: use sudo, or -dir DIR for a setup without one"
             )
         if folder is None and not Path("/run/systemd/system").is_dir():
             raise Unavailable("this machine does not run systemd: use -dir DIR for a setup without a service")
-        self._folder = folder = folder and folder.resolve()
+        if folder is not None:
+            folder = folder.resolve()
+        self._folder = folder
         self.config_dir = folder / "config" if folder else Path("/etc/encamp")
         self.data_dir = folder / "data" if folder else Path("/var/lib/encamp")
         self.config_file = self.config_dir / "encamp.hcl"
@@ -74,17 +79,17 @@ class Machine:
         self.uninstalled_mark = self.config_dir / "uninstalled"
 
     def config(self) -> AgentConfig:
-        """Raises: ConfigErrors."""
+        """Load the agent's configuration. Raises: ConfigErrors."""
         return load_config([self.config_dir])
 
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Exclude other setups, and undo one that was killed before it started the agent. Raises: Conflict."""
-        missing = [each for each in (self.config_dir, *self.config_dir.parents) if not each.exists()]
-        for each in reversed(missing):
-            each.mkdir(exist_ok=True)
+        missing = [path for path in (self.config_dir, *self.config_dir.parents) if not path.exists()]
+        for path in reversed(missing):
+            path.mkdir(exist_ok=True)
             # whatever the umask, tasks and the user of a server must be able to enter
-            each.chmod(0o755)
+            path.chmod(0o755)
         lock = os.open(self.config_dir, os.O_RDONLY)
         try:
             try:
@@ -105,15 +110,18 @@ class Machine:
                 if not self.is_unfinished:
                     self.undo()
                 with suppress(OSError):
-                    for each in missing:
-                        each.rmdir()
+                    for path in missing:
+                        path.rmdir()
         finally:
             os.close(lock)
 
     # ---- the journal ----
 
     def _entries(self) -> list[str]:
-        """A line without its end was cut off, and may name a parent of the path that was meant."""
+        """The complete lines of the journal.
+
+        A line without its end was cut off, and may name a parent of the path that was meant.
+        """
         return self._journal.read_text().split("\n")[:-1] if self._journal.exists() else []
 
     def _record(self, entry: object) -> None:
@@ -135,7 +143,7 @@ class Machine:
             self._record(f"{path}/")
 
     def create(self, path: Path, text: str, mode: int = 0o600) -> None:
-        """Raises: FileExistsError."""
+        """Write a new file, which `undo` removes. Raises: FileExistsError."""
         self.will_create(path)
         write_private(path, text)
         path.chmod(mode)
@@ -146,21 +154,19 @@ class Machine:
     def undo(self) -> None:
         """Remove what the journal lists, unless somebody has started an agent with it meanwhile."""
         entries = self._entries()
-        if _STARTING not in entries and any(
-            Path(each, "agent.lock").exists() for each in entries if "/" in each
-        ):
+        paths = [entry for entry in entries if "/" in entry]
+        if _STARTING not in entries and any(Path(path, "agent.lock").exists() for path in paths):
             self._record(_STARTING)
             return
         for entry in reversed(entries):
             if entry == _UNITS:
                 with suppress(Unavailable):
                     _run(*python_command("daemon.cli.main", "operator", "install-service", "-remove"))
+            elif entry.endswith("/"):
+                for path in _content(Path(entry)):
+                    _remove(path)
             elif entry != _STARTING:
-                for each in _content(Path(entry)) if entry.endswith("/") else [Path(entry)]:
-                    if each.is_dir():
-                        shutil.rmtree(each)
-                    else:
-                        each.unlink(missing_ok=True)
+                _remove(Path(entry))
         self.finish()
 
     # ---- the agent ----
@@ -168,7 +174,12 @@ class Machine:
     def install(self, config: AgentConfig) -> None:
         """Write the units. Raises: Unavailable."""
         if self._folder is None:
-            role = "node" if not config.server.enabled else "both" if config.client.enabled else "server"
+            if not config.server.enabled:
+                role = "node"
+            elif config.client.enabled:
+                role = "both"
+            else:
+                role = "server"
             self.will_create(_ENVIRONMENT)
             if not Path("/etc/systemd/system/encamp.service").exists():
                 self._record(_UNITS)
@@ -214,9 +225,10 @@ class Machine:
             log = _run("journalctl", "--unit=encamp", f"--lines={_LOG_LINES + 4}", "--output=cat")
             _run("systemctl", "stop", "encamp")
             raise StartFailed(f"the agent has failed to start:\n{log}") from None
-        _run(
-            "systemctl", "enable", "--now", "--no-block", "encamp", *["encamp-leave"] * config.client.enabled
-        )
+        services = ["encamp"]
+        if config.client.enabled:
+            services.append("encamp-leave")
+        _run("systemctl", "enable", "--now", "--no-block", *services)
         # systemctl does not sync the links that start the agent at the next boot
         with Folder.at("/etc/systemd/system") as units:
             mounts.sync(units)
@@ -246,7 +258,7 @@ class Machine:
             self._start_process(config, self._folder / "agent.log")
 
     def stop(self, config: AgentConfig) -> None:
-        """The tasks keep running."""
+        """Stop the agent. The tasks keep running."""
         if self._folder is None:
             _run("systemctl", "stop", "encamp")
         elif answers(self.socket(config)):
@@ -281,8 +293,15 @@ def has_files(folder: Path) -> bool:
 
 
 def _content(folder: Path) -> list[Path]:
-    """The folder may be the mount point of a new disk."""
+    """The entries of a folder, without the `lost+found` of a new disk that is mounted there."""
     return [each for each in folder.iterdir() if each.name != "lost+found"]
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _is_free(lock: int) -> bool:

@@ -50,7 +50,8 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
     On the server, IP is its new address or interface. The default is the interface of its tasks. The other machines
     learn the address by themselves, unless they reach no other server: then run this on them too, with the new IP.
     """
-    console, machine = Console(settings_of(ctx).color), Machine(folder)
+    console = Console(settings_of(ctx).color)
+    machine = Machine(folder)
     with machine.locked():
         config = machine.config()
         old = old or _default_old(config)
@@ -77,10 +78,14 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
 
 
 def _move_tasks(console: Console, machine: Machine, config: AgentConfig, old: str, new: str) -> None:
-    """Private ports belong at the advertised address, also if that is now on another interface."""
+    """Make the ports of new tasks follow the server's address.
+
+    Private ports belong at the advertised address, also if that is now on another interface.
+    """
     name = config.client.network_interface
-    own = ordered([each.address for each in machine_interfaces() if each.name == name])
-    if not config.client.network_address and own[:1] != [new] and machine.config_file.exists():
+    addresses = ordered([interface.address for interface in machine_interfaces() if interface.name == name])
+    is_first_address = addresses[:1] == [new]
+    if not config.client.network_address and not is_first_address and machine.config_file.exists():
         text = machine.config_file.read_bytes().decode("latin-1")
         changed = re.sub(
             rf'network_interface( *)= "{re.escape(name)}"', rf'network_address  \1= "{new}"', text
@@ -104,12 +109,14 @@ def _default_old(config: AgentConfig) -> str:
 
 
 def _own_address(config: AgentConfig, wanted: str) -> str:
+    """This server's new address. It becomes a public one only if the user names it. Raises: InvalidInput."""
     old = config.listens_on("rpc")
     if not wanted and not is_missing(old):
         return old
     new = configure.own_interface(wanted or config.client.network_interface).address
     before, after = parse_ip(old), parse_ip(new)
-    if not wanted and before and after and after.is_global and not before.is_global:
+    turns_public = before and after and after.is_global and not before.is_global
+    if turns_public and not wanted:
         raise InvalidInput(
             f"{old} was a private address, and {new} is a public one; name the address that you want"
         )
@@ -136,7 +143,7 @@ def with_address(text: str, old: str, new: str) -> str:
 
 
 def _rewrite(machine: Machine, old: str, new: str) -> list[Path]:
-    """All files change, or none."""
+    """Replace the address in the configuration, and return the changed files. All files change, or none."""
     paths = (
         path.resolve() for path in sorted(machine.config_dir.iterdir()) if path.suffix in (".hcl", ".json")
     )
@@ -163,7 +170,7 @@ def _write(texts: Mapping[Path, str]) -> None:
 
 
 def _update_contexts(old: str, new: str) -> list[str]:
-    """Returns the names of those that have changed."""
+    """Replace the address in the user's contexts. Returns the names of those that have changed."""
     path = contexts_path(os.environ)
     known = contexts.read(path).contexts
     names = [
@@ -172,8 +179,9 @@ def _update_contexts(old: str, new: str) -> list[str]:
         if any(with_address(each, old, new) != each for each in context.addresses)
     ]
     if names:
-        with contexts.editing(path) as found:
-            for context in map(found.get, names):
+        with contexts.editing(path) as stored:
+            for name in names:
+                context = stored.get(name)
                 context.address = with_address(context.address, old, new)
                 context.servers = [with_address(each, old, new) for each in context.servers]
     return names

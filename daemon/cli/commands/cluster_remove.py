@@ -61,7 +61,7 @@ def remove(
         return
     obstacles = plan.obstacles
     unplaceable = [] if obstacles else list(_without_a_place(session, plan))
-    names = ", ".join(map("/".join, (*unplaceable, *plan.tied_jobs)))
+    names = ", ".join(f"{namespace}/{job_id}" for namespace, job_id in (*unplaceable, *plan.tied_jobs))
     # the jobs of a dead machine have lost their place already
     if names and not plan.is_down and not allow_outage:
         advice = "add a node, change or scale the jobs, or use -allow-outage"
@@ -130,7 +130,10 @@ def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
 
 
 def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[tuple[str, str]]:
-    """The servers have checked the jobs that move with their volumes."""
+    """The services that fit on no other node, as (namespace, id).
+
+    The servers have checked the jobs that move with their volumes.
+    """
     for namespace, job_id in sorted(set(plan.jobs) - set(plan.jobs_with_data)):
         job = session.call(api.JOB_GET, id=job_id, namespace=namespace).job
         if job.type is not JobType.SERVICE or job.stop:
@@ -157,7 +160,10 @@ def _elsewhere(job: Job, node_id: str) -> Job:
 
 
 def _require_startable(session: Session, plan: RemovalPlan) -> None:
-    """After the confirmation, because the other nodes pull images for it. Raises: Conflict."""
+    """Check that other nodes can start the jobs. Raises: Conflict.
+
+    It comes after the confirmation, because those nodes pull images for it.
+    """
     if problems := session.call(api.REMOVAL_PREFLIGHT, id=plan.node_id, timeout_s=_CHANGE_S).problems:
         lines = [
             f"{plan.name} was not removed, and nothing was stopped:",
@@ -168,7 +174,10 @@ def _require_startable(session: Session, plan: RemovalPlan) -> None:
 
 
 def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str]]) -> None:
-    """Without a deadline, because that would stop what cannot move. Raises: Conflict."""
+    """Drain the node, and force the end only when nothing but `unplaceable` jobs is left. Raises: Conflict.
+
+    The drain has no deadline, because that would stop what cannot move.
+    """
 
     def check(node: Node, allocs: list[Allocation]) -> None:
         if node.lost:
@@ -176,9 +185,9 @@ def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str
                 clean(f"{plan.name} has gone down during its drain; start it, or run this command again")
             )
         left = {
-            (each.namespace, each.job_id)
-            for each in allocs
-            if not each.terminal and each.job_type != JobType.SYSTEM
+            (alloc.namespace, alloc.job_id)
+            for alloc in allocs
+            if not alloc.terminal and alloc.job_type != JobType.SYSTEM
         }
         is_stuck = node.drain_strategy is not None and bool(left) and left.issubset(unplaceable)
         if is_stuck and not session.call(api.REMOVAL_PLAN, id=node.id).volumes:
@@ -195,7 +204,10 @@ def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str
 
 
 def _require_running(session: Session, plan: RemovalPlan) -> None:
-    """The services may lack room together, or something that only this node has. Raises: Conflict."""
+    """Wait until the moved services are healthy; if they are not, make the node eligible again.
+
+    The services may lack room together, or something that only this node has. Raises: Conflict.
+    """
     pages = session.pages(api.ALLOC_LIST, node=plan.node_id, namespace="*")
     allocs = (alloc for page in pages for alloc in page.allocations)
     moved = sorted({(each.namespace, each.job_id) for each in allocs if each.job_type == JobType.SERVICE})
@@ -214,13 +226,18 @@ def _require_running(session: Session, plan: RemovalPlan) -> None:
 
 
 def _await_health(session: Session, jobs: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Returns those that have not become healthy in time."""
+    """Wait until each job has been healthy for `_PROOF_S`.
+
+    Returns those that have not become healthy in time.
+    """
     began_s = time.monotonic()
     well_since_s = dict.fromkeys(jobs, began_s)
     while jobs and time.monotonic() < began_s + _START_S:
         time.sleep(1)
         now_s = time.monotonic()
-        well_since_s |= {key: now_s for key in jobs if not _is_well(session, *key)}
+        for key in jobs:
+            if not _is_well(session, *key):
+                well_since_s[key] = now_s
         jobs = [key for key in jobs if now_s - well_since_s[key] < _PROOF_S]
     return jobs
 
@@ -232,12 +249,16 @@ def _is_well(session: Session, namespace: str, job_id: str) -> bool:
 
 
 def _awaits_promotion(stub: JobStub) -> bool:
-    """A deployment in which everything runs may wait for an operator, however long."""
+    """Whether the job is deploying, with all its instances running.
+
+    A deployment in which everything runs may wait for an operator, however long.
+    """
     is_all_running = not any(group.queued or group.starting for group in stub.job_summary.values())
     return stub.health == JobHealth.DEPLOYING and is_all_running
 
 
 def _hand_over(session: Session, plan: RemovalPlan) -> None:
+    """End the machine's roles as ingress node and leader."""
     if plan.is_ingress:
         session.call(api.INGRESS_APPROVE, id=plan.node_id, revoke=True)
         if not plan.is_down:

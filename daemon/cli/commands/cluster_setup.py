@@ -43,7 +43,7 @@ _READY_S = 120.0
 
 
 def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    for each in (
+    for add_option in (
         option("-dir", "folder", type=click.Path(path_type=Path), metavar="DIR",
                help="Write everything below DIR, and start the agent in the background instead of as a service."),
         option("-raw-exec", is_flag=True, help="Enable the driver raw_exec, which runs programs without isolation."),
@@ -53,7 +53,7 @@ def _machine_options(function: Callable[..., Any]) -> Callable[..., Any]:
         option("-advertise", default="", metavar="IP",
                help="The address or interface for other machines. With `init`, mapped ports respond only there."),
     ):  # fmt: skip
-        function = each(function)
+        function = add_option(function)
     return function
 
 
@@ -67,11 +67,15 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
     Writes the cluster key, the configuration and the systemd units, starts the agent, and saves a context with a
     management token. An existing cluster.key in the configuration's folder is used. Running it again changes nothing.
     """
-    console, machine, choices = Console(settings_of(ctx).color), Machine(folder), _choices(options)
+    console = Console(settings_of(ctx).color)
+    machine = Machine(folder)
+    choices = _choices(options)
     with machine.locked():
-        if (config := configure.existing(machine)) is None:
+        config = configure.existing(machine)
+        if config is None:
             given = {"region": settings_of(ctx).region, "server.bootstrap_expect": 1, **SECURE}
-            given |= {} if no_ingress or choices.server_only else _ingress_settings(console)
+            if not no_ingress and not choices.server_only:
+                given |= _ingress_settings(console)
             if choices.advertise:
                 given[WILDCARD] = False
             interface = configure.own_interface(choices.advertise)
@@ -85,9 +89,7 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
             _first_start(machine, config)
         elif machine.was_removed:
             raise Conflict(f"this server was removed from its cluster; {_anew(machine, config)}")
-        elif not (
-            machine.config_file.exists() and machine.config_file.read_text().startswith(f"{MARK} init")
-        ):
+        elif not _was_configured_by_init(machine):
             raise Conflict(
                 f"this machine already has an agent, configured in {machine.config_dir}; nothing was changed. "
                 "`encamp cluster token` on a server adds machines to its cluster"
@@ -111,6 +113,14 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
     _advise(console, config, config.bind_addr)
     if is_loopback(config.bind_addr):
         console.warn(f"no other machine can reach {config.bind_addr}")
+
+
+def _was_configured_by_init(machine: Machine) -> bool:
+    return machine.config_file.exists() and machine.config_file.read_text().startswith(f"{MARK} init")
+
+
+def _node_state_path(config: AgentConfig) -> Path:
+    return node_config(config, Path(config.data_dir)).state_path
 
 
 def _advise(console: Console, config: AgentConfig, address: str) -> None:
@@ -166,15 +176,19 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
     replaced all servers that the node was configured with.
     """
     joiner = Joiner(read_ticket(sys.stdin.read(CHARS_MAX) if text == "-" else text))
-    console, machine, choices = Console(settings_of(ctx).color), Machine(folder), _choices(options)
+    console = Console(settings_of(ctx).color)
+    machine = Machine(folder)
+    choices = _choices(options)
     with machine.locked():
-        if (config := configure.existing(machine)) is None:
+        config = configure.existing(machine)
+        if config is None:
             config = _prepare(console, machine, choices, joiner)
             _first_start(machine, config, joiner)
-        elif (refusal := node_config(config, Path(config.data_dir)).state_path / "refused").exists():
+        elif (refusal := _node_state_path(config) / "refused").exists():
             raise Conflict(refusal.read_text())
         elif _must_enrol_again(machine, config, joiner):
-            if (pool := joiner.offer().node_pool) != config.client.node_pool:
+            pool = joiner.offer().node_pool
+            if pool != config.client.node_pool:
                 raise Conflict(
                     f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
                 )
@@ -195,19 +209,20 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
             )
             return
         with _ready(console, machine, config) as session:
-            count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
+            server_count = len(session.call(api.SERVER_MEMBERS).servers) if config.server.enabled else 0
             ingress = _approve_ingress(session, config)
         machine.finish()
-    role = "a server" if count else f"a node in the pool {config.client.node_pool}"
+    role = "a server" if server_count else f"a node in the pool {config.client.node_pool}"
     console.line(f"{config.name} has joined the cluster as {role}. Configuration: {machine.config_file}")
     console.lines([*machine.agent_hint(config), *ingress])
-    if count:
+    if server_count:
         console.line("It becomes a voter after ten healthy seconds; `encamp cluster status` shows that.")
-    if count == 2:
+    if server_count == 2:
         console.warn("add a third server soon: with two, the failure of either stops all changes")
 
 
 def _ingress_settings(console: Console) -> dict[str, Any]:
+    """The setting that enables the ingress; none, with a warning, if its ports cannot be used."""
     for port in (80, 443):
         try:
             socket.create_server(("", port)).close()
@@ -222,14 +237,18 @@ def _ingress_settings(console: Console) -> dict[str, Any]:
 
 
 def _approve_ingress(session: Session, config: AgentConfig) -> list[str]:
-    """A server has all keys anyway. A node was approved when it redeemed its token."""
-    if not (config.client.enabled and (own := config.client.ingress).enabled):
+    """Approve a server as an ingress node, if it is configured as one. Returns lines for the user.
+
+    A server has all keys anyway. A node was approved when it redeemed its token.
+    """
+    ingress = config.client.ingress
+    if not (config.client.enabled and ingress.enabled):
         return []
     if config.server.enabled:
         session.call(api.INGRESS_APPROVE, id=session.call(api.AGENT_HEALTH).node_id)
-    once = "" if find_program(own.caddy) else ", once Caddy is installed"
+    once = "" if find_program(ingress.caddy) else ", once Caddy is installed"
     return [
-        f"It is an ingress node: it serves routes on the ports {own.http_port} and {own.https_port}{once}."
+        f"It is an ingress node: it serves routes on the ports {ingress.http_port} and {ingress.https_port}{once}."
     ]
 
 
@@ -240,25 +259,29 @@ def _choices(options: dict[str, Any]) -> Choices:
 
 
 def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joiner) -> AgentConfig:
-    """All but the start. The token is used last, so that it stays valid if anything else fails."""
+    """Check, configure and install a joining machine, without starting its agent.
+
+    The token is used last, so that it stays valid if anything else fails.
+    """
     offer = joiner.offer()
-    is_server, name = offer.role == "server", choices.name or socket.gethostname()
+    is_server = offer.role == "server"
+    name = choices.name or socket.gethostname()
     if choices.server_only and not is_server:
         raise InvalidInput(
             "-server-only needs a token of `encamp cluster token -role server`; this one is for nodes"
         )
     if is_server and any(each.listeners and each.server.name == name for each in offer.servers):
         console.warn(f'another server is also named {name}; add `name = "OTHER"` to {machine.config_file}')
+    servers_key = "server.retry_join" if is_server else "client.servers"
     given = {
         "region": offer.region,
         "datacenter": offer.datacenter,
         "client.node_pool": offer.node_pool,
-        "server.retry_join" if is_server else "client.servers": sorted(
-            each.server.rpc_address for each in offer.servers
-        ),
+        servers_key: sorted(member.server.rpc_address for member in offer.servers),
         **offer.settings,
-        **(_ingress_settings(console) if offer.ingress and not choices.server_only else {}),
     }
+    if offer.ingress and not choices.server_only:
+        given |= _ingress_settings(console)
     interface = configure.own_interface(choices.advertise, joiner.addresses[0].host)
     config = configure.configure(
         machine, "join", configure.settings_of(machine, choices, interface, given, is_server=is_server)
@@ -289,9 +312,10 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
 
 
 def _redeem(joiner: Joiner, config: AgentConfig) -> api.JoinRedeemResponse:
+    """Exchange the token for keys. A node first stores the identity and key with which it enrols."""
     if config.server.enabled:
         return joiner.present(api.JOIN_REDEEM, name=config.name)
-    state = node_config(config, Path(config.data_dir)).state_path
+    state = _node_state_path(config)
     private_directory(state)
     node = load_identity(state)
     replace_private_file(
@@ -312,29 +336,32 @@ def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> 
     """Whether this is a node of the token's cluster whose key was revoked or lost. Raises: Conflict."""
     role = "server" if config.server.enabled else "node"
     if not _is_same_cluster(config, joiner):
-        missed = (
-            f"If it has only missed a key rotation, add this line to {config.key_file}, and reload the agent:",
-            key_text(Kind.SERVER, joiner.ticket.server_keys[0]),
-        )
-        said = f"the keys of this {role} are outdated, or those of another cluster; {_anew(machine, config)}"
-        raise Conflict("\n".join([said, *(missed if role == "node" and config.key_file else ())]))
+        lines = [
+            f"the keys of this {role} are outdated, or those of another cluster; {_anew(machine, config)}"
+        ]
+        if role == "node" and config.key_file:
+            lines += [
+                f"If it has only missed a key rotation, add this line to {config.key_file}, and reload the agent:",
+                key_text(Kind.SERVER, joiner.ticket.server_keys[0]),
+            ]
+        raise Conflict("\n".join(lines))
     if role != joiner.ticket.role:
         raise Conflict(
             f"this machine is a {role}, and the token is for a {joiner.ticket.role}; {_anew(machine, config)}"
         )
     if role == "server":
-        if not (
-            machine.is_unfinished
-            or (has_files(Path(config.data_dir, "server")) and _member_ids(config, joiner))
-        ):
+        if machine.is_unfinished:
+            return False
+        if not has_files(Path(config.data_dir, "server")) or not _member_ids(config, joiner):
             raise Conflict(
                 f"this server was removed from the cluster, or has lost its data; {_anew(machine, config)}"
             )
         return False
     with suppress(PermissionDenied, FileNotFoundError):
-        own = Joiner(joiner.ticket, *read_keys(Path(config.data_dir, OWN_KEY)).agent[:1])
-        node = load_identity(node_config(config, Path(config.data_dir)).state_path)
-        own.call(api.KEY_ENROL, key=own.public, node_id=node.node_id)
+        keys = read_keys(Path(config.data_dir, OWN_KEY)).agent
+        as_node = Joiner(joiner.ticket, keys[0] if keys else b"")
+        node = load_identity(_node_state_path(config))
+        as_node.call(api.KEY_ENROL, key=as_node.public, node_id=node.node_id)
         return False
     return True
 
@@ -348,10 +375,10 @@ def _anew(machine: Machine, config: AgentConfig) -> str:
 
 
 def _as_server(config: AgentConfig, joiner: Joiner) -> Joiner:
-    """Calls with the operator's key that follows from the cluster key."""
-    return Joiner(
-        joiner.ticket, next(iter(derive(read_keys(Path(config.key_file)).cluster).operators.values()))
-    )
+    """A joiner that calls with the operator's key, which follows from the cluster key."""
+    cluster_keys = read_keys(Path(config.key_file)).cluster
+    operator_key = next(iter(derive(cluster_keys).operators.values()))
+    return Joiner(joiner.ticket, operator_key)
 
 
 def _member_ids(config: AgentConfig, joiner: Joiner) -> list[str]:
@@ -368,8 +395,8 @@ def _first_start(machine: Machine, config: AgentConfig, joiner: Joiner | None = 
         if has_files(node_config(config, Path(config.data_dir)).alloc_path):
             raise
         if joiner is not None and config.server.enabled:
-            for each in _member_ids(config, joiner):
-                _as_server(config, joiner).call(api.RAFT_REMOVE_PEER, id=each)
+            for server_id in _member_ids(config, joiner):
+                _as_server(config, joiner).call(api.RAFT_REMOVE_PEER, id=server_id)
         machine.undo()
         raise
 
@@ -383,8 +410,10 @@ def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[
 
     def is_ready() -> bool:
         agent = session.call(api.AGENT_HEALTH)
-        if not agent.client or (agent.server and not agent.has_leader):
+        if not agent.client:
             return agent.has_leader
+        if agent.server and not agent.has_leader:
+            return False
         node = session.call(api.NODE_GET, id=agent.node_id).node
         if node.status == "ready" and not any(each.healthy for each in node.drivers.values()):
             console.warn(
@@ -405,16 +434,14 @@ def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[
 def _set_up_before(
     console: Console, machine: Machine, config: AgentConfig, choices: Choices, what: str
 ) -> None:
-    hint = (
-        f" Options apply only to the first run; edit {machine.config_file}."
-        if any(vars(choices).values())
-        else ""
-    )
+    """Report that the machine is set up already. After an uninstallation that kept the data, start it again."""
+    hint = ""
+    if any(vars(choices).values()):
+        hint = f" Options apply only to the first run; edit {machine.config_file}."
     if choices.advertise and config.server.enabled:
         hint += " `encamp cluster set-address` changes the address."
+    was_reinstalled = machine.reinstall(config)
     done = (
-        "its agent was started with the data that it had kept"
-        if machine.reinstall(config)
-        else "nothing was changed"
+        "its agent was started with the data that it had kept" if was_reinstalled else "nothing was changed"
     )
     console.lines([f"{what}; {done}.{hint}", *machine.agent_hint(config)])

@@ -43,13 +43,14 @@ def status(session: Session, everything: bool, as_json: bool) -> int:
 
     Each finding says what to do. The exit code is 2 if there is a warning or a critical finding.
     """
-    found = findings(_gather(session, everything=everything))
-    worst = max((each.level for each in found), key=LEVELS.index)
-    session.show({"Level": worst, "Findings": found}, _report(found), as_json=as_json)
-    return 2 if worst in LEVELS[2:] else 0
+    results = findings(_gather(session, everything=everything))
+    worst = max((finding.level for finding in results), key=LEVELS.index)
+    session.show({"Level": worst, "Findings": results}, _report(results), as_json=as_json)
+    return 2 if worst in ("warning", "critical") else 0
 
 
 def _gather(session: Session, *, everything: bool) -> Facts:
+    """Ask the servers and nodes for their facts. Without a leader, only the servers are examined."""
     try:
         facts = Facts(time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=False).servers)
     except _FAILURES as error:
@@ -59,16 +60,18 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts = Facts(
             time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=True).servers, has_leader=False
         )
-    for server in sorted(facts.servers, key=lambda each: not each.leader):
+    leader_first = sorted(facts.servers, key=lambda server: not server.leader)
+    for server in leader_first:
         # a server that has restarted without a quorum may know only the ids of the others
         if server.status != "failed" and server.name:
             _examine(session, facts, server.id, server.name, is_server=True)
     if not facts.has_leader:
         return facts
-    facts.nodes = [each for page in session.pages(NODE_LIST) for each in page.nodes]
-    servers = {(each.name, each.address.rpartition(":")[0].strip("[]")) for each in facts.servers}
+    facts.nodes = [node for page in session.pages(NODE_LIST) for node in page.nodes]
+    # by name and host: the node of a server has been examined with it
+    servers = {(server.name, server.address.rpartition(":")[0].strip("[]")) for server in facts.servers}
     others = [
-        each for each in facts.nodes if each.status == "ready" and (each.name, each.address) not in servers
+        node for node in facts.nodes if node.status == "ready" and (node.name, node.address) not in servers
     ]
     until = time.monotonic() + _NODES_S
     for node in random.sample(others, len(others)):
@@ -93,21 +96,22 @@ def _gather(session: Session, *, everything: bool) -> Facts:
 def _examine(session: Session, facts: Facts, id_: str, name: str, *, is_server: bool) -> None:
     try:
         if is_server:
-            said = session.call(SERVER_DIAGNOSE, id=id_, allow_stale=not facts.has_leader)
+            diagnosis = session.call(SERVER_DIAGNOSE, id=id_, allow_stale=not facts.has_leader)
         else:
-            said = session.call(NODE_DIAGNOSE, id=id_, timeout_s=_NODES_S)
+            diagnosis = session.call(NODE_DIAGNOSE, id=id_, timeout_s=_NODES_S)
     except _FAILURES as error:
         facts.silent[name] = (
             "it, or the leader, needs an upgrade" if error.details.get("too_old") else error.message
         )
     else:
-        facts.agents.append(Examined(name, is_server, said, (said.wall_ns - time.time_ns()) / NS_PER_S))
+        clock_ahead_s = (diagnosis.wall_ns - time.time_ns()) / NS_PER_S
+        facts.agents.append(Examined(name, is_server, diagnosis, clock_ahead_s))
 
 
-def _report(found: Sequence[Finding]) -> Report:
+def _report(results: Sequence[Finding]) -> Report:
     rows: list[list[Cell]] = []
-    for each in found:
-        rows.append([each.check, Styled(each.level, _STYLES[each.level]), clean(each.text)])
-        for line in each.advice.splitlines():
+    for finding in results:
+        rows.append([finding.check, Styled(finding.level, _STYLES[finding.level]), clean(finding.text)])
+        for line in finding.advice.splitlines():
             rows.append([" ", " ", Styled(clean(line), "dim")])
     return table(["Check", "Status", "Finding"], rows)

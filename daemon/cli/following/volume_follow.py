@@ -72,7 +72,8 @@ class DrainMoves:
     def __init__(self, session: Session, node_id: str) -> None:
         self._session = session
         self._node_id = node_id
-        self._said: dict[str, str] = {}
+        #: by volume id.
+        self._last_texts: dict[str, str] = {}
         self._began_ns: int | None = None
         self._due_s = 0.0
         #: the names of the volumes whose last move has failed.
@@ -86,23 +87,28 @@ class DrainMoves:
             return
         self._unmoved.clear()
         with suppress(PermissionDenied, NotFound):
-            for volume in [
-                each for page in self._session.pages(VOLUME_LIST, namespace="*") for each in page.volumes
-            ]:
-                if not volume.copy_of and (volume.node_id == node.id or volume.id in self._said):
-                    text = self._text(volume, self._began_ns, has_ended=node.drain_strategy is None)
-                    if _move_error(volume, self._began_ns):
-                        self._unmoved.add(volume.name)
-                    has_progress = volume.step and volume.step != Step.WAIT
-                    is_due = has_progress and time.monotonic() > self._due_s
-                    if is_due or text != self._said.get(volume.id, ""):
-                        self._due_s = time.monotonic() + 10
-                        found = self._session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace)
-                        yield clean(f'Volume "{volume.name}": {text or "waiting"} {amount(found)}'.strip())
-                    self._said[volume.id] = text
+            pages = self._session.pages(VOLUME_LIST, namespace="*")
+            volumes = [volume for page in pages for volume in page.volumes]
+            for volume in volumes:
+                is_or_was_here = volume.node_id == node.id or volume.id in self._last_texts
+                if volume.copy_of or not is_or_was_here:
+                    continue
+                text = self._text(volume, self._began_ns, has_ended=node.drain_strategy is None)
+                if _move_error(volume, self._began_ns):
+                    self._unmoved.add(volume.name)
+                has_progress = volume.step and volume.step != Step.WAIT
+                is_due = has_progress and time.monotonic() > self._due_s
+                if is_due or text != self._last_texts.get(volume.id, ""):
+                    self._due_s = time.monotonic() + 10
+                    details = self._session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace)
+                    yield clean(f'Volume "{volume.name}": {text or "waiting"} {amount(details)}'.strip())
+                self._last_texts[volume.id] = text
 
     def conclude(self, before: Sequence[Allocation], after: Sequence[Allocation]) -> None:
-        """Takes the node's allocations at the beginning and the end of a complete drain. Raises: Conflict."""
+        """Fail if a volume could not move, and else wait until the moved jobs run again.
+
+        Takes the node's allocations at the beginning and the end of a complete drain. Raises: Conflict.
+        """
         if self._unmoved:
             raise Conflict(
                 clean(
@@ -110,14 +116,16 @@ class DrainMoves:
                     f"return with `encamp volume move`, or `encamp node eligibility -enable {short(self._node_id)}`"
                 )
             )
-        moved = {each.id for each in after if each.desired_description == STOPPED_FOR_VOLUME}
-        await_users(self._session, [each for each in before if each.id in moved])
+        moved = {alloc.id for alloc in after if alloc.desired_description == STOPPED_FOR_VOLUME}
+        await_users(self._session, [alloc for alloc in before if alloc.id in moved])
 
     def _text(self, volume: DynamicVolume, began_ns: int, *, has_ended: bool) -> str:
         if volume.node_id != self._node_id:
             return f"moved to node {short(volume.node_id)}"
-        if volume.step or has_ended:
-            return STEPS[volume.step] if volume.step else "stays on the node"
+        if volume.step:
+            return STEPS[volume.step]
+        if has_ended:
+            return "stays on the node"
         if error := _move_error(volume, began_ns):
             return f"the move failed, and is retried within five minutes: {error}"
         return ""
@@ -130,10 +138,11 @@ def _move_error(volume: DynamicVolume, since_ns: int) -> str:
 
 def await_node(session: Session, volume_id: str, namespace: str, wanted: str = READY) -> DynamicVolume:
     """The volume when it has the wanted state, or has failed. Raises: NotFound when it is gone; DeadlineExceeded."""
-    until_s, index = time.monotonic() + _WAIT_S, 0
+    until_s = time.monotonic() + _WAIT_S
+    index = 0
     with session.console.patience("the volume's node"):
         while time.monotonic() < until_s:
-            found = session.call(
+            response = session.call(
                 VOLUME_GET,
                 id=volume_id,
                 namespace=namespace,
@@ -141,9 +150,9 @@ def await_node(session: Session, volume_id: str, namespace: str, wanted: str = R
                 min_query_index=index,
                 max_query_time_ns=5 * NS_PER_S,
             )
-            if found.volume.state in (READY, wanted) or found.volume.state_description:
-                return found.volume
-            index = found.index
+            if response.volume.state in (READY, wanted) or response.volume.state_description:
+                return response.volume
+            index = response.index
     raise DeadlineExceeded(
         f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
     )
@@ -152,34 +161,26 @@ def await_node(session: Session, volume_id: str, namespace: str, wanted: str = R
 def follow(session: Session, name: str, *, detach: bool, namespace: str = "") -> None:
     """Follow the operation that has just begun. Raises: Conflict, if it fails."""
     namespace = namespace or session.namespace
-    found, shown = _changed(session, namespace, name, 0), None
-    volume, first = found.volume, found.volume.operation
+    initial = _changed(session, namespace, name, 0)
+    volume = initial.volume
+    first = volume.operation
     assert first is not None
     what = f'{first.kind} of volume "{volume.name}"'
     if detach:
         session.console.line(f"The {what} has begun; `encamp volume status {name}` shows its progress.")
         return
-    known = found
-    if found.companions:
+    if initial.companions:
         verb = {MOVE: "move", BACKUP: "are backed up"}.get(first.kind, "are restored")
-        session.console.progress([f"These volumes {verb} with it: {', '.join(found.companions)}"])
+        session.console.progress([f"These volumes {verb} with it: {', '.join(initial.companions)}"])
     with Meter() as meter:
         try:
-            while (
-                (operation := found.volume.operation)
-                and operation.id == first.id
-                and (step := found.volume.step)
-            ):
-                if step != shown:
-                    meter.clear()
-                    shown = step
-                    session.console.progress([f"==> {STEPS[step].capitalize()}"])
-                meter.show(amount(found))
-                found = _changed(session, namespace, volume.id, found.index)
+            latest = _show_steps(session, meter, namespace, initial, first.id)
         except KeyboardInterrupt:
             session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` stops it.")
             raise
+    operation = latest.volume.operation
     if operation is not None and operation.id != first.id and operation.previous is not None:
+        # another operation has begun, and carries the result of the one before it
         operation = replace(first, **asdict(operation.previous))
     if operation is None or operation.id != first.id:
         raise Conflict(
@@ -188,35 +189,54 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
         )
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
-    _report_success(session, known, found, operation)
+    _report_success(session, initial, latest, operation)
     if {Step.STOP, Step.PAUSED_BACKUP} & set(first.steps):
-        await_users(session, known.allocations)
+        await_users(session, initial.allocations)
+
+
+def _show_steps(
+    session: Session, meter: Meter, namespace: str, initial: VolumeResponse, operation_id: str
+) -> VolumeResponse:
+    """Print the steps of an operation with their progress. Returns the volume after its end."""
+    latest = initial
+    shown_step = None
+    while True:
+        operation = latest.volume.operation
+        step = latest.volume.step
+        if operation is None or operation.id != operation_id or not step:
+            return latest
+        if step != shown_step:
+            meter.clear()
+            shown_step = step
+            session.console.progress([f"==> {STEPS[step].capitalize()}"])
+        meter.show(amount(latest))
+        latest = _changed(session, namespace, initial.volume.id, latest.index)
 
 
 def _report_success(
-    session: Session, known: VolumeResponse, found: VolumeResponse, operation: VolumeOperation
+    session: Session, initial: VolumeResponse, latest: VolumeResponse, operation: VolumeOperation
 ) -> None:
-    """`known`: the volume when the operation began."""
-    if lost(found.repository) != lost(known.repository):
-        session.console.warn(lost(found.repository))
+    """Print the result and the warnings of an operation, given the volume before and after it."""
+    if lost(latest.repository) != lost(initial.repository):
+        session.console.warn(lost(latest.repository))
     if operation.warning:
         session.console.warn(clean(operation.warning))
-    node = short(found.volume.node_id)
+    node = short(latest.volume.node_id)
     with suppress(EncampError):  # the token may lack the right to read nodes
-        node += f" ({clean(session.call(NODE_GET, id=found.volume.node_id).node.name)})"
-    session.console.lines(_result(found, operation, node))
+        node += f" ({clean(session.call(NODE_GET, id=latest.volume.node_id).node.name)})"
+    session.console.lines(_result(latest, operation, node))
     if operation.kind != BACKUP:
-        if known.companions:
+        if initial.companions:
             session.console.line(
                 "The other volumes leave superseded copies too; `encamp volume list` shows them."
             )
         return
-    if known.repository and found.repository and not lost(found.repository):
-        removed = [each for each in known.repository.snapshots if each not in found.repository.snapshots]
-        if removed and len(found.repository.snapshots) < SNAPSHOTS_LISTED:
+    if initial.repository and latest.repository and not lost(latest.repository):
+        removed = [each for each in initial.repository.snapshots if each not in latest.repository.snapshots]
+        if removed and len(latest.repository.snapshots) < SNAPSHOTS_LISTED:
             session.console.line(f"Removed the old snapshots {', '.join(removed)}.")
-    names = {found.volume.name, *known.companions}
-    for page in session.pages(REPOSITORY_LIST, namespace=found.volume.namespace):
+    names = {latest.volume.name, *initial.companions}
+    for page in session.pages(REPOSITORY_LIST, namespace=latest.volume.namespace):
         for row in page.repositories:
             if row.shrunk and row.volume_name in names and _is_of_volume(session, row):
                 session.console.warn(f'volume "{row.volume_name}": {row.shrinkage}')
@@ -228,22 +248,24 @@ def _is_of_volume(session: Session, row: BackupRepository) -> bool:
     return any(each.id == row.volume_id for page in pages for each in page.volumes)
 
 
-def _result(found: VolumeResponse, operation: VolumeOperation, node: str) -> list[str]:
-    volume = found.volume
-    snapshots = found.repository.snapshots if found.repository else {}
-    snapshot = operation.snapshot[:8] or max(snapshots, key=snapshots.__getitem__, default="latest")
+def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> list[str]:
+    volume = latest.volume
+    snapshots = latest.repository.snapshots if latest.repository else {}
+    newest = max(snapshots, key=lambda snapshot_id: snapshots[snapshot_id], default="latest")
+    snapshot = operation.snapshot[:8] or newest
     if operation.kind == BACKUP:
         return [f'Stored snapshot {snapshot} of volume "{volume.name}".']
     taken = f" of {iso(snapshots[snapshot])}" if snapshot in snapshots else ""
     done = "has moved to" if operation.kind == MOVE else f"is restored from snapshot {snapshot}{taken} on"
-    return [
-        f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.',
-        *(f"`encamp job status {clean(each)}` shows the job starting there." for each in operation.jobs),
-        *(f"The earlier data stays until `encamp volume delete {each}`." for each in found.superseded[-1:]),
-    ]
+    lines = [f'Volume "{volume.name}" {done} node {node}, at {clean(volume.host_path)}.']
+    lines += [f"`encamp job status {clean(job)}` shows the job starting there." for job in operation.jobs]
+    if latest.superseded:
+        lines.append(f"The earlier data stays until `encamp volume delete {latest.superseded[-1]}`.")
+    return lines
 
 
 def _changed(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
+    """The volume once it has changed after `index`, or after half a second. Retries during an outage."""
     until_s = time.monotonic() + _OUTAGE_S
     while True:
         try:

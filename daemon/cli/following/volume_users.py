@@ -21,22 +21,25 @@ _PROOF_S = 10.0
 
 
 def await_users(session: Session, before: Sequence[Allocation]) -> None:
-    """`before`: the volume's users when the operation began. A slow start is only a warning. Raises: Conflict."""
-    waiting = [each for each in before if each.all_run and not each.terminal]
-    starts = {each.id: _started_ns(each) for each in waiting}
+    """Wait until the volume's users run again.
+
+    `before`: the volume's users when the operation began. A slow start is only a warning. Raises: Conflict.
+    """
+    waiting = [alloc for alloc in before if alloc.all_run and not alloc.terminal]
+    starts = {alloc.id: _started_ns(alloc) for alloc in waiting}
     running_since_s: dict[str, float] = {}
     until_s = time.monotonic() + _WAIT_S
     with session.console.patience("the tasks to start again"):
         while True:
             try:
                 waiting = [
-                    each
-                    for each in _successors(session, waiting)
-                    if not _is_back(each, starts, running_since_s)
+                    alloc
+                    for alloc in _successors(session, waiting)
+                    if not _is_back(alloc, starts, running_since_s)
                 ]
             except EncampError:
                 return  # the token may lack the right to read jobs
-            has_failed = any(each.client_status == ClientStatus.FAILED for each in waiting)
+            has_failed = any(alloc.client_status == ClientStatus.FAILED for alloc in waiting)
             if not waiting or has_failed or time.monotonic() > until_s:
                 break
             time.sleep(_POLL_S)
@@ -50,13 +53,17 @@ def await_users(session: Session, before: Sequence[Allocation]) -> None:
 
 def _successors(session: Session, allocs: Sequence[Allocation]) -> list[Allocation]:
     """Each one as it is now, or the newest of its name if it has ended."""
-    found = []
+    successors = []
     for alloc in allocs:
         pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace, allow_stale=False)
-        named = [each for page in pages for each in page.allocations if each.name == alloc.name]
-        same = [each for each in named if each.id == alloc.id and not each.terminal]
-        found += same or sorted(named, key=lambda each: each.create_index)[-1:]
-    return found
+        named = [other for page in pages for other in page.allocations if other.name == alloc.name]
+        same = [other for other in named if other.id == alloc.id and not other.terminal]
+        if same:
+            successors += same
+        elif named:
+            named.sort(key=lambda other: other.create_index)
+            successors.append(named[-1])
+    return successors
 
 
 def _started_ns(alloc: Allocation) -> int:
@@ -64,6 +71,7 @@ def _started_ns(alloc: Allocation) -> int:
 
 
 def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s: dict[str, float]) -> bool:
+    """Whether the allocation runs again, or need not. Notes in `running_since_s` since when a replacement runs."""
     is_unwanted = alloc.server_terminal and alloc.desired_description != STOPPED_FOR_VOLUME
     if is_unwanted or did_its_work(alloc):
         return True
