@@ -71,24 +71,25 @@ class Watch:
     async def run(self) -> None:
         """Follow the servers for ever."""
         tries = 0
-        told = ""
+        logged_cause = ""
         while True:
             try:
                 await self._round()
                 tries = 0
-                told = ""
+                logged_cause = ""
             except EncampError as error:
                 tries += 1
                 # another cause is news, but not another number in the same text
-                cause = "".join(each for each in error.message if not each.isdigit())
-                if tries in (1, 5) or tries % 50 == 0 or cause != told:
-                    told = cause
+                cause = "".join(char for char in error.message if not char.isdigit())
+                if tries in (1, 5) or tries % 50 == 0 or cause != logged_cause:
+                    logged_cause = cause
                     log.warning(
                         "cannot fetch this node's allocations from any server (try %d): %s", tries, error
                     )
                 await asyncio.sleep(backoff_s(tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random))
 
     async def _round(self) -> None:
+        """Wait for a change of the node's list, and pass it on."""
         request = NodeAllocsRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
@@ -106,10 +107,13 @@ class Watch:
         self._csi(answer.csi_attachments, answer.csi_calls)
         if not answer.is_partial:
             await self._keep_only(answer.allocs)
-        complete = await self._take(answer.allocs)
-        self._index, self._taken_index = (answer.index, answer.state_index) if complete else (0, 0)
-        if not complete:
+        if not await self._take(answer.allocs):
+            # the next query returns the whole list at once
+            self._index = 0
+            self._taken_index = 0
             raise Unavailable("the servers did not send all allocations that they had listed")
+        self._index = answer.index
+        self._taken_index = answer.state_index
 
     async def _keep_only(self, wanted: dict[str, int]) -> None:
         gone = [alloc_id for alloc_id in self._known() if alloc_id not in wanted]
@@ -118,6 +122,7 @@ class Watch:
         self._seen = {alloc_id: index for alloc_id, index in self._seen.items() if alloc_id in wanted}
 
     async def _take(self, wanted: dict[str, int]) -> bool:
+        """Fetch the allocations that are new or have changed. Returns whether all of them have arrived."""
         known = self._known()
         new = [
             alloc_id
@@ -129,10 +134,12 @@ class Watch:
         complete = True
         for start in range(0, len(new), _FETCH_MAX):
             part = new[start : start + _FETCH_MAX]
-            complete &= await self._fetch(part, wanted)
+            if not await self._fetch(part, wanted):
+                complete = False
         return complete
 
     async def _fetch(self, ids: list[str], wanted: dict[str, int]) -> bool:
+        """Fetch one batch. Returns whether each allocation was at least as new as its index in `wanted`."""
         request = FetchAllocsRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,

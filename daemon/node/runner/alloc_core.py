@@ -77,7 +77,9 @@ class AllocCore:
         """When the current shutdown delay of the group is due to end; 0: there is none."""
         if self.record.phase == AllocPhase.DELAYING:
             return self.record.delay_until_ns
-        return self.record.restart.begins_at_ns if self.record.restart is not None and not self.ending else 0
+        if self.record.restart is None or self.ending:
+            return 0
+        return self.record.restart.begins_at_ns
 
     def step(self, input: i.AllocInput, now_ns: int) -> list[Effect]:
         """Handle one input. Returns the effects to execute, in order.
@@ -109,7 +111,8 @@ class AllocCore:
             return effects
         self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
         self._healthy_at_ns = 0
-        effects += self._arm(now_ns) if self.record.phase == AllocPhase.RUNNING else []
+        if self.record.phase == AllocPhase.RUNNING:
+            effects += self._arm(now_ns)
         self._judge_health(now_ns, effects)
         self._sync()
         return effects
@@ -161,8 +164,8 @@ class AllocCore:
                     self._set(checks=input.statuses)
                 return []
             case i.CheckFailed():
-                may = phase == AllocPhase.RUNNING and self.record.restart is None
-                return fail(self.tasks.values(), input, now_ns) if may else []
+                may_restart = phase == AllocPhase.RUNNING and self.record.restart is None
+                return fail(self.tasks.values(), input, now_ns) if may_restart else []
             case i.GroupDelayOver():
                 if phase == AllocPhase.DELAYING:
                     self._set(phase=AllocPhase.KILLING)
@@ -196,6 +199,7 @@ class AllocCore:
         return [AwaitPredecessor()] if input.waits else self._prepare()
 
     def _suspend(self, input: i.Suspend | i.Unsuspend, now_ns: int) -> list[Effect]:
+        """Stop the tasks for a shutdown of the machine. A service starts again later; batch work is cut off."""
         self.is_suspended = isinstance(input, i.Suspend)
         if isinstance(input, i.Unsuspend):
             return []
@@ -215,7 +219,7 @@ class AllocCore:
         return self._restart(restart, now_ns) if concerned(self.tasks.values(), restart) else []
 
     def _unpause(self, input: i.Unpause, now_ns: int) -> list[Effect]:
-        """The pause must not fail a deployment, so the time to become healthy begins again."""
+        """End one pause. The pause must not fail a deployment, so the time to become healthy begins again."""
         self.pauses.discard(input.key)
         if self.pauses or self.record.phase != AllocPhase.RUNNING or self.record.healthy is not None:
             return []
@@ -244,7 +248,7 @@ class AllocCore:
         if not self.record.begun_ns:
             # stored by an older version
             started = [task.record.state.started_at_ns for task in self.tasks.values()]
-            self._set(begun_ns=min(filter(None, started), default=now_ns))
+            self._set(begun_ns=min((at_ns for at_ns in started if at_ns), default=now_ns))
         return SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)
 
     def _arm(self, now_ns: int) -> list[Effect]:
@@ -280,21 +284,22 @@ class AllocCore:
         return effects
 
     def _stop(self, input: i.Stop, now_ns: int) -> list[Effect]:
+        """Begin to end the allocation after its shutdown delay, or hurry an end that has begun."""
         phase = self.record.phase
-        quick = input.no_delay or input.force
+        skips_delay = input.no_delay or input.force
         if input.force:
             self._set(forced=True)
-        if phase == AllocPhase.DELAYING and quick:
+        if phase == AllocPhase.DELAYING and skips_delay:
             self._set(phase=AllocPhase.KILLING, kill_no_delay=True)
             return [CancelTimer(timer=Timer.GROUP_DELAY)]
-        if phase == AllocPhase.KILLING and quick and not self.record.kill_no_delay:
+        if phase == AllocPhase.KILLING and skips_delay and not self.record.kill_no_delay:
             self._set(kill_no_delay=True)
             return self._kill_all([task for task in self.tasks.values() if task.record.killed], now_ns)
         if self.ending:
             return []
-        self._begin_kill(None, why=input.reason, no_delay=quick)
+        self._begin_kill(None, why=input.reason, no_delay=skips_delay)
         delay_ns = self.spec.shutdown_delay_ns
-        if phase != AllocPhase.RUNNING or not delay_ns or quick:
+        if phase != AllocPhase.RUNNING or not delay_ns or skips_delay:
             return []
         self._set(phase=AllocPhase.DELAYING, delay_until_ns=now_ns + delay_ns)
         return self._delay(now_ns, delay_ns, self.tasks)
@@ -387,21 +392,20 @@ class AllocCore:
     def _admit(self, now_ns: int) -> list[Effect]:
         """Start the tasks that their lifecycle allows to start."""
         ready = self._of(Role.PRESTART, Role.PRESTART_SIDECAR)
-        first = all(task.record.state.successful for task in self._of(Role.PRESTART))
-        sidecars = all(task.has_started for task in self._of(Role.PRESTART_SIDECAR))
-        if first and sidecars:
+        prestarts_succeeded = all(task.record.state.successful for task in self._of(Role.PRESTART))
+        sidecars_started = all(task.has_started for task in self._of(Role.PRESTART_SIDECAR))
+        if prestarts_succeeded and sidecars_started:
             ready += self._of(Role.MAIN)
             if all(task.has_started for task in self._of(Role.MAIN)):
                 later = self._of(Role.POSTSTART, Role.POSTSTART_SIDECAR)
                 ready += [
                     task for task in later if self._checked.main_passes or not task.spec.waits_for_checks
                 ]
-        return [
-            effect
-            for task in ready
-            if task.record.phase == Phase.WAITING
-            for effect in task.step(i.Admit(), now_ns)
-        ]
+        effects: list[Effect] = []
+        for task in ready:
+            if task.record.phase == Phase.WAITING:
+                effects += task.step(i.Admit(), now_ns)
+        return effects
 
     def _kill_next(self, now_ns: int) -> list[Effect]:
         """Kill the next stage of tasks that still live. When none is left, continue with the poststop tasks."""
@@ -420,6 +424,7 @@ class AllocCore:
         return effects
 
     def _poststop(self, now_ns: int) -> list[Effect]:
+        """Run the poststop tasks, or kill them if nothing has run or the stop is forced. Then tear down."""
         effects: list[Effect] = []
         tasks = self._of(Role.POSTSTOP)
         wanted = self.record.started and not self.record.forced
@@ -437,7 +442,7 @@ class AllocCore:
 
     @property
     def _judging(self) -> bool:
-        """Until it is healthy, also after its deadline: it may only be slow."""
+        """Whether it may still become healthy. It may also after its deadline, since it may only be slow."""
         return (
             self.spec.health is not None
             and not self.record.healthy
@@ -456,7 +461,10 @@ class AllocCore:
         if (health.must_complete or health.may_complete) and has_completed(self.record, self.tasks.values()):
             self._set(healthy=True, healthy_at_ns=now_ns)
         since_ns = self._healthy_since_ns() if self._judging else None
-        at_ns = 0 if since_ns is None else (since_ns or self.record.begun_ns) + health.min_healthy_ns
+        at_ns = 0
+        if since_ns is not None:
+            # it is 0 for an allocation without tasks
+            at_ns = (since_ns or self.record.begun_ns) + health.min_healthy_ns
         if at_ns == self._healthy_at_ns:
             return
         self._healthy_at_ns = at_ns
@@ -506,7 +514,9 @@ def concerned(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple[str, .
         record = task.record
         is_over = record.phase in (Phase.WAITING, Phase.DEAD) or record.after == After.DEAD
         is_spared = task.spec.role in SIDECARS and not wanted.with_sidecars
-        return task.spec.role != Role.POSTSTOP and (wanted.all_tasks or not (is_over or is_spared))
+        if task.spec.role == Role.POSTSTOP:
+            return False
+        return wanted.all_tasks or not (is_over or is_spared)
 
     return tuple(task.spec.name for task in tasks if is_meant(task))
 

@@ -59,6 +59,8 @@ _DIRTY_S = 1.0
 _NOTES_MAX = 256
 #: the phases in which a task can get signals and run commands.
 _ALIVE = (Phase.RUNNING, Phase.DELAYING, Phase.STOPPING, Phase.RESTARTING)
+#: the inputs that come from servers and users, and are no answers to effects.
+_REQUESTS = (Placed, i.Stop, i.RestartTasks, i.Suspend, i.Unsuspend, i.Pause, i.Unpause)
 
 
 class AllocRunner:
@@ -148,8 +150,8 @@ class AllocRunner:
 
     def post(self, input: i.AllocInput | Placed) -> None:
         """Queue an input. A Placed is an update of the allocation by the servers."""
-        note = isinstance(input, i.ForTask) and isinstance(input.input, i.Note)
-        if note and len(self._inputs) >= _NOTES_MAX:
+        is_note = isinstance(input, i.ForTask) and isinstance(input.input, i.Note)
+        if is_note and len(self._inputs) >= _NOTES_MAX:
             return
         if isinstance(input, i.Stop) or (isinstance(input, Placed) and input.alloc.server_terminal):
             self._stop_requested = True
@@ -171,7 +173,7 @@ class AllocRunner:
     @property
     def runs_prestart_task(self) -> bool:
         tasks = self.core.tasks.values()
-        return any(each.spec.role is Role.PRESTART and each.record.phase is Phase.RUNNING for each in tasks)
+        return any(task.spec.role is Role.PRESTART and task.record.phase is Phase.RUNNING for task in tasks)
 
     @property
     def killed_writers(self) -> list[str]:
@@ -184,8 +186,10 @@ class AllocRunner:
         ]
 
     def can_pause(self, *, is_move: bool) -> bool:
-        """Otherwise a volume operation waits for its end. Batch work would start over."""
-        return not self.placed.is_batch and not (is_move and ends_before_move(self.placed.group))
+        """Whether a volume operation may pause it. Otherwise the operation waits for its end."""
+        if self.placed.is_batch:
+            return False  # its work would start over
+        return not (is_move and ends_before_move(self.placed.group))
 
     def pause(self, key: str, *, starts_over: bool) -> None:
         """Stop its tasks for a volume operation."""
@@ -216,14 +220,8 @@ class AllocRunner:
 
     def _reset(self, error: Exception) -> None:
         """Drop the answers to effects, which `Resume` repeats, and keep what the servers and users have asked for."""
-        asked = (
-            each
-            for each in self._inputs
-            if isinstance(
-                each, Placed | i.Stop | i.RestartTasks | i.Suspend | i.Unsuspend | i.Pause | i.Unpause
-            )
-        )
-        self._inputs = deque((self.placed, *asked))
+        requests = [input for input in self._inputs if isinstance(input, _REQUESTS)]
+        self._inputs = deque((self.placed, *requests))
         self._restored = True
         self._make_parts()
         text = (
@@ -291,7 +289,8 @@ class AllocRunner:
             self.done.set()
 
     def _update(self, placed: Placed) -> list[Effect]:
-        has_moved = not placed.addresses >= self.placed.addresses
+        """Take the servers' new version of the allocation, which may stop it, or give it another address."""
+        has_moved = not self.placed.addresses.issubset(placed.addresses)
         # the servers may not know its address yet
         self.placed = placed.connected(self.placed.network) if self.placed.network else placed
         alloc = placed.alloc
@@ -372,23 +371,25 @@ class AllocRunner:
             self.post(i.Prepared())
 
     def _report(self) -> None:
+        """Bring the services up to date, and report them and the allocation's state if either has changed."""
         update = client_update(self.core, self.placed.alloc)
         if update != self._logged:
             self._log(update)
         rendered = {name: runner.context.delivered.env for name, runner in self._task_runners.items()}
         for name in rendered:
-            if (handle := self.core.tasks[name].record.handle) is not None and handle.port:
+            handle = self.core.tasks[name].record.handle
+            if handle is not None and handle.port:
                 rendered[name] = {**rendered[name], IMAGE_PORT: str(handle.port)}
-        now = update, self._services.sync(self.placed, rendered)
-        if now != self._reported:
-            self._reported = now
-            self._deps.report(*now)
+        instances = self._services.sync(self.placed, rendered)
+        if (update, instances) != self._reported:
+            self._reported = update, instances
+            self._deps.report(update, instances)
 
     def _log(self, update: Allocation) -> None:
         status, events = news(self._logged, update)
         self._logged = update
-        for each in events:
-            log.debug("allocation %s (%s): %s", self.alloc_id, update.name, each)
+        for event in events:
+            log.debug("allocation %s (%s): %s", self.alloc_id, update.name, event)
         if status:
             log.info("allocation %s (%s) is %s", self.alloc_id, update.name, status)
 
@@ -401,10 +402,11 @@ class AllocRunner:
 
     @property
     def instances(self) -> tuple[ServiceInstance, ...]:
-        """Those that it has registered."""
+        """The service instances that it has registered."""
         if self._reported is None:
             return ()
-        return self._reported[1] or ()
+        _, instances = self._reported
+        return instances or ()
 
     @property
     def checks(self) -> Checks:
@@ -434,8 +436,10 @@ class AllocRunner:
         """Get an image with the job's rights. Returns whether it is new for `task`. Raises NotFound, DriverError."""
         job = self.placed.job
         names = [each.name for each in self.placed.group.tasks if "image" in each.config]
+        # if `task` has no container here, the driver of any other container can pull
         name = task if task in names else next(iter(names), "")
-        if (runner := self._task_runners.get(name)) is None or self.done.is_set():
+        runner = self._task_runners.get(name)
+        if runner is None or self.done.is_set():
             raise NotFound(f"allocation {self.alloc_id} has no container")
         id_ = runner.id_of(self.core.tasks[name].record.attempt)
         is_replaced, differs = await runner.driver().pull_image(
@@ -445,12 +449,12 @@ class AllocRunner:
 
     async def images(self) -> dict[str, tuple[str, ...]]:
         """The digests of its running containers' images, by their names in the job. Raises: DriverError."""
-        found = {}
+        digests = {}
         for task in self.placed.group.tasks:
             if "image" in task.config and self.core.tasks[task.name].is_running:
                 driver, id_ = self._driver_of(task.name)
-                found[str(task.config["image"])] = await driver.image_digests(id_)
-        return found
+                digests[str(task.config["image"])] = await driver.image_digests(id_)
+        return digests
 
     async def check_replaceable(self) -> None:
         """Raises Conflict if its tasks run only thanks to the files and secrets that they have already."""
@@ -463,7 +467,9 @@ class AllocRunner:
     async def check_space(self) -> None:
         """Raises Conflict if a task that is stopped now could not start again."""
         runner = next(iter(self._task_runners.values()), None)
-        if runner is not None and (why := await runner.context.lack_of_space()):
+        if runner is None:
+            return
+        if why := await runner.context.lack_of_space():
             raise Conflict(
                 f"allocation {self.alloc_id} was not restarted, because it could not start again. {why}; free some "
                 "space, or replace it with `encamp alloc stop`"
@@ -475,13 +481,17 @@ class AllocRunner:
             raise Conflict(
                 f"allocation {self.alloc_id} is stopping or has terminated; it cannot be restarted"
             )
-        if task and (task not in self.core.tasks or self.core.tasks[task].record.phase != Phase.BACKOFF):
-            self.running(task)
+        is_in_backoff = task in self.core.tasks and self.core.tasks[task].record.phase == Phase.BACKOFF
+        if task and not is_in_backoff:
+            self.running(task)  # raises unless it runs
         self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks, is_staggered=True))
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""
-        names = [task] if task else [n for n, c in self.core.tasks.items() if c.record.phase in _ALIVE]
+        if task:
+            names = [task]
+        else:
+            names = [name for name, core in self.core.tasks.items() if core.record.phase in _ALIVE]
         if not names:
             raise Conflict(f"no task of allocation {self.alloc_id} is running")
         for name in names:

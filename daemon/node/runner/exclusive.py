@@ -18,19 +18,19 @@ Claim = tuple[str, ...]
 def exclusive(alloc: Allocation) -> frozenset[Claim]:
     """What only one allocation of a node may have: host ports, whole cores, device instances."""
     resources = alloc.allocated_resources
-    found: list[Claim] = [
+    claims: list[Claim] = [
         ("port", str(port.value))
         for port in resources.shared.ports
         if port.value and not port.ignore_collision
     ]
     for task in resources.tasks.values():
-        found += [("core", str(core)) for core in task.reserved_cores]
-        found += [
+        claims += [("core", str(core)) for core in task.reserved_cores]
+        claims += [
             ("device", device.vendor, device.type, device.name, id_)
             for device in task.devices
             for id_ in device.device_ids
         ]
-    return frozenset(found)
+    return frozenset(claims)
 
 
 def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> list[str]:
@@ -38,11 +38,13 @@ def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> li
     needs = exclusive(alloc)
 
     def follows(other: Allocation, is_leaving: bool) -> bool:
-        if other.id == alloc.previous_allocation != alloc.overlaps:
+        if other.id == alloc.previous_allocation and other.id != alloc.overlaps:
             return True
         if (other.create_index, other.id) >= (alloc.create_index, alloc.id):
             return False
         same_name = other.name == alloc.name and other.namespace == alloc.namespace
-        return (is_leaving and same_name) or (bool(needs) and not needs.isdisjoint(exclusive(other)))
+        if is_leaving and same_name:
+            return True
+        return bool(needs) and not needs.isdisjoint(exclusive(other))
 
     return [other.id for other, is_leaving in others if follows(other, is_leaving)]

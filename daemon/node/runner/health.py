@@ -19,7 +19,8 @@ def well_since_ns(tasks: Iterable[TaskCore]) -> int | None:
     """Since when all tasks are in the required state; None when they are not."""
     since_ns = 0
     for task in tasks:
-        role, record = task.spec.role, task.record
+        role = task.spec.role
+        record = task.record
         if role == Role.POSTSTOP:
             continue
         if record.phase == Phase.RUNNING:
@@ -37,7 +38,9 @@ def well_since_ns(tasks: Iterable[TaskCore]) -> int | None:
 def healthy_since_ns(tasks: Iterable[TaskCore], rules: HealthSpec, checks_good_ns: int) -> int | None:
     """Since when its tasks and, if they count, its checks are good; None when they are not. `checks_good_ns` 0: the
     checks are not."""
-    since_ns = None if rules.must_complete else well_since_ns(tasks)
+    if rules.must_complete:
+        return None
+    since_ns = well_since_ns(tasks)
     if since_ns is None or not rules.needs_checks:
         return since_ns
     return max(since_ns, checks_good_ns) if checks_good_ns else None

@@ -29,8 +29,9 @@ async def flush_output(context: TaskContext) -> None:
 
 
 async def _writable_volumes(context: TaskContext) -> list[str]:
-    """Their paths are looked up again, since an earlier agent may have started the task."""
-    placed, deps = context.placed(), context.deps
+    """The paths of the task's writable volumes, looked up again since an earlier agent may have started it."""
+    placed = context.placed()
+    deps = context.deps
     alloc = placed.alloc
     paths = []
     for mount in context.task.volume_mounts:

@@ -47,7 +47,10 @@ async def _await_idle(driver: RemoteDriver, task_id: str, idle_s: float) -> None
 
 
 async def _cpu_ns(driver: RemoteDriver, task_id: str) -> int | None:
-    """None if the driver cannot say it now, which is no reason to kill. One that never can has only idle tasks."""
+    """The processor time that the task has used.
+
+    None if the driver cannot say it now, which is no reason to kill. 0 if it never can, so the task counts as idle.
+    """
     try:
         return (await driver.stats(task_id)).cpu_total_ns
     except DriverError as error:

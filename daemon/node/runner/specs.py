@@ -158,10 +158,10 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
     role = role_of(task)
     pause_timeout_ns = _pause_timeout_ns(group, task, max_kill_timeout_ns)
     if max_kill_timeout_ns is None:
-        is_full = task.full_kill_timeout and not job.restricted
-        max_kill_timeout_ns = (
-            max(task.kill_timeout_ns, task.pre_stop_ns) if is_full else KILL_TIMEOUT_MAX_S * NS_PER_S
-        )
+        if task.full_kill_timeout and not job.restricted:
+            max_kill_timeout_ns = max(task.kill_timeout_ns, task.pre_stop_ns)
+        else:
+            max_kill_timeout_ns = KILL_TIMEOUT_MAX_S * NS_PER_S
     leaves_with_group = _drains_requests(task)
     return TaskSpec(
         name=task.name,

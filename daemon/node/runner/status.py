@@ -43,16 +43,16 @@ def news(before: Allocation | None, after: Allocation) -> tuple[str, list[str]]:
     status = ""
     if before is None or before.client_status != after.client_status:
         status = f"{after.client_status}: {after.client_description}"
-    told = []
+    new_events = []
     for name, state in after.task_states.items():
         old = before.task_states.get(name) if before is not None else None
         known = {(event.type, event.time_ns) for event in old.events} if old is not None else set()
-        told += [
+        new_events += [
             f"task {name!r}: {event.type}: {event.display_message}"
             for event in state.events
             if (event.type, event.time_ns) not in known
         ]
-    return status, told
+    return status, new_events
 
 
 def client_update(core: AllocCore, alloc: Allocation) -> Allocation:

@@ -80,11 +80,13 @@ class TaskCore:
         ends = [event for event in self.record.state.events if event.type == EventType.TERMINATED]
         if self.record.paused is None or not ends or self.spec.kill_signal == SIGKILL.name:
             return False
-        return SIGKILL in (ends[-1].signal, ends[-1].exit_code - 128)
+        # container engines report a signal as an exit code
+        return ends[-1].signal == SIGKILL or ends[-1].exit_code == 128 + SIGKILL
 
     def needs_leader(self) -> bool:
         """Whether a failure now may end the allocation, so that only the servers could bring its work back."""
-        policy, record = self.spec.policy, self.record
+        policy = self.spec.policy
+        record = self.record
         ended_by_boot = self._predates_boot and record.phase == Phase.RUNNING
         if record.killed or self._comes_again or ended_by_boot:
             return False
@@ -112,7 +114,10 @@ class TaskCore:
         return move(self, input, now_ns)
 
     def _await_turn(self) -> None:
-        """After a reboot, the tasks start in the order of their lifecycle hooks, also those that were on their way."""
+        """Make a task that was about to start wait for its turn again.
+
+        After a reboot, the tasks start in the order of their lifecycle hooks, also those that were on their way.
+        """
         self._predates_boot = True
         if self.record.phase == Phase.BACKOFF:
             self._wait_again()
@@ -273,10 +278,10 @@ class TaskCore:
         return []
 
     def _lost(self, input: i.Lost, now_ns: int) -> list[Effect]:
-        if not input.rebooted or self.record.phase not in (Phase.RUNNING, Phase.RESTARTING):
-            result = ExitResult(error=input.message)
-            return self._exited(i.Exited(attempt=input.attempt, result=result, jitter=input.jitter), now_ns)
-        return self._restarted(now_ns, input.message)
+        if input.rebooted and self.record.phase in (Phase.RUNNING, Phase.RESTARTING):
+            return self._restarted(now_ns, input.message)
+        result = ExitResult(error=input.message)
+        return self._exited(i.Exited(attempt=input.attempt, result=result, jitter=input.jitter), now_ns)
 
     def _restarted(self, now_ns: int, why: str) -> list[Effect]:
         """Start again in its turn, without asking the restart policy."""
@@ -300,11 +305,8 @@ class TaskCore:
             return self._restarted(now_ns, task_events.REBOOTED)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)
-        self._event(
-            task_events.terminated(
-                at_ns, input.result, input.stderr if is_failure else "", input.memory_limit_mb
-            )
-        )
+        stderr = input.stderr if is_failure else ""
+        self._event(task_events.terminated(at_ns, input.result, stderr, input.memory_limit_mb))
         successful = input.result.successful and self.record.after != After.FAILED
         return self._ended(input, now_ns, successful=successful, recoverable=True)
 

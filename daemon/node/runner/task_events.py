@@ -34,7 +34,8 @@ def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
     is_check = event.type in CHECK_EVENTS
     alike = [at for at, each in enumerate(before) if (each.type in CHECK_EVENTS) == is_check]
     if len(alike) >= EVENTS_MAX:
-        before = (*before[: alike[0]], *before[alike[0] + 1 :])
+        oldest = alike[0]
+        before = before[:oldest] + before[oldest + 1 :]
     return (*before, event)
 
 
@@ -109,22 +110,19 @@ def started(now_ns: int) -> TaskEvent:
 def terminated(now_ns: int, result: ExitResult, stderr: str = "", memory_limit_mb: int = 0) -> TaskEvent:
     """The task has ended, with its result. `stderr`: the last lines that it wrote to standard error."""
     # an error without an exit code means that the exit code is unknown
-    parts = (
-        [f"Exit Code: {result.exit_code}"]
-        if result.exit_code or not (result.error or result.oom_killed)
-        else []
-    )
+    is_code_known = result.exit_code != 0 or not (result.error or result.oom_killed)
+    parts = [f"Exit Code: {result.exit_code}"] if is_code_known else []
     details = {"exit_code": str(result.exit_code), "signal": str(result.signal)}
     if result.signal:
         parts.append(f"Signal: {result.signal}")
     if result.oom_killed:
         parts.append("the kernel killed it because it used more memory than its limit (OOM)")
         details["oom_killed"] = "true"
-        parts += [
-            f"{word} {mb} MiB"
-            for word, mb in (("peak", result.memory_peak_bytes >> 20), ("limit", memory_limit_mb))
-            if mb > 0
-        ]
+        peak_mb = result.memory_peak_bytes >> 20
+        if peak_mb > 0:
+            parts.append(f"peak {peak_mb} MiB")
+        if memory_limit_mb > 0:
+            parts.append(f"limit {memory_limit_mb} MiB")
     if result.memory_peak_bytes and not result.successful:
         details[MEMORY_PEAK] = str(result.memory_peak_bytes)
     if result.error:

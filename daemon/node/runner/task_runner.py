@@ -99,11 +99,11 @@ class TaskRunner:
     def action(self, name: str) -> list[str]:
         """The command of one of the task's actions. Raises: NotFound."""
         task = self.context.task
-        found = next((each for each in task.actions if each.name == name), None)
-        if found is None:
+        action = next((each for each in task.actions if each.name == name), None)
+        if action is None:
             known = ", ".join(sorted(each.name for each in task.actions)) or "none"
             raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}", reason="no_action")
-        return self.expanded((found.command, *found.args))
+        return self.expanded((action.command, *action.args))
 
     def expanded(self, argv: Iterable[str]) -> list[str]:
         """A command line that runs inside the task, with the task's own variables and paths."""
@@ -153,7 +153,7 @@ class TaskRunner:
         return paused.task_id if paused is not None and paused.driver in ("docker", "podman") else ""
 
     async def release(self, paused: TaskHandle | None) -> None:
-        """Destroy such an attempt, when the next one runs or the allocation ends."""
+        """Destroy the container that a pause has kept, when the next attempt runs or the allocation ends."""
         if id_ := self._stays(paused):
             try:
                 await self.driver().destroy(id_)
@@ -163,7 +163,9 @@ class TaskRunner:
     # launch
 
     async def _start(self, effect: Launch) -> None:
-        attempt, placed = effect.attempt, self.context.placed()
+        """Launch an attempt, and tell the core how that went."""
+        attempt = effect.attempt
+        placed = self.context.placed()
         if placed.is_batch and not self._confirmed.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CONFIRM_WAIT_S):
@@ -176,15 +178,11 @@ class TaskRunner:
             # a bug in the driver or in encamp must not leave the task waiting for ever
             log.exception("start of task %s failed", self.id_of(attempt))
             answer = self._failed(attempt, f"unexpected {type(error).__name__}: {error}")
-        if (
-            isinstance(answer, i.LaunchFailed)
-            and not answer.recoverable
-            and await self.context.lack_of_space()
-        ):
-            # whatever the driver has made of the error, it may pass
-            answer = replace(answer, recoverable=True)
-        if isinstance(answer, i.LaunchFailed) and answer.recoverable:
-            answer = replace(answer, is_cut_off=await self._is_cut_off())
+        if isinstance(answer, i.LaunchFailed):
+            # on a full disk the error may pass, whatever the driver has made of it
+            may_pass = answer.recoverable or bool(await self.context.lack_of_space())
+            if may_pass:
+                answer = replace(answer, recoverable=True, is_cut_off=await self._is_cut_off())
         self._answered = attempt
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
@@ -194,24 +192,26 @@ class TaskRunner:
         self._post(answer)
 
     async def _is_cut_off(self) -> bool:
-        """The servers may have gone a moment ago, so a task gives up only after a leader has responded."""
+        """Whether a failure now would need the servers, and no leader responds.
+
+        The servers may have gone a moment ago, so a task gives up only after a leader has responded.
+        """
         return self._needs_leader() and not await self._deps.reaches_leader()
 
     def _running(self, attempt: int, *, recovered: bool) -> None:
-        driver, id_ = self.driver(), self.id_of(attempt)
+        driver = self.driver()
+        id_ = self.id_of(attempt)
         self.hooks.poststart(Running(driver, id_, recovered=recovered))
         self._deps.usage.begin(
             id_, driver, self.context.placed(), self._name, is_new=not recovered, on_oom=self._note_oom
         )
 
     def _note_oom(self, peak_bytes: int) -> None:
-        self._post(
-            i.Note(
-                event=task_events.driver_note(self._deps.now_ns(), CHILD_OOM, {MEMORY_PEAK: str(peak_bytes)})
-            )
-        )
+        event = task_events.driver_note(self._deps.now_ns(), CHILD_OOM, {MEMORY_PEAK: str(peak_bytes)})
+        self._post(i.Note(event=event))
 
     async def _try_start(self, attempt: int, resumes: TaskHandle | None) -> i.Launched | i.LaunchFailed:
+        """Run the prestart hooks, build the configuration, and call the driver."""
         # before the first attempt, the allocation's directories have just been written
         if attempt > 1 or self.context.unstored:
             with suppress(TimeoutError):
@@ -285,7 +285,9 @@ class TaskRunner:
             self._waiter = None
 
     async def _watch(self, attempt: int, rebooted: bool) -> None:
-        began_ns, tries = self._deps.now_ns(), 0
+        """Wait for the end of an attempt, and post `Exited`."""
+        began_ns = self._deps.now_ns()
+        tries = 0
         while True:
             try:
                 result = await self.driver().wait(self.id_of(attempt))
@@ -308,14 +310,17 @@ class TaskRunner:
         if result.successful and not runs_for_ever(placed.job, placed.group, role_of(self.context.task)):
             await flush_output(self.context)
         stderr = "" if result.successful else await self._last_lines()
-        given = placed.alloc.allocated_resources.tasks.get(self._name)
+        resources = placed.alloc.allocated_resources.tasks.get(self._name)
+        memory_limit_mb = 0
+        if resources is not None:
+            memory_limit_mb = resources.memory_max_mb or resources.memory_mb
         self._post(
             i.Exited(
                 attempt=attempt,
                 result=result,
                 ended_ns=ended_ns,
                 stderr=stderr,
-                memory_limit_mb=given.memory_max_mb or given.memory_mb if given else 0,
+                memory_limit_mb=memory_limit_mb,
                 rebooted=rebooted,
                 is_cut_off=await self._is_cut_off(),
                 jitter=self._deps.random_.random(),
@@ -338,6 +343,7 @@ class TaskRunner:
             return ""
 
     async def _recover(self, effect: Recover) -> None:
+        """Reattach to an attempt of an earlier agent. Retries until the driver can say whether it exists."""
         attempt = effect.attempt
         self._answered = attempt
         self._stderr_start = Place(*effect.stderr_start) if effect.stderr_start else None
@@ -386,7 +392,10 @@ class TaskRunner:
         )
 
     async def _pre_stop(self, attempt: int) -> None:
-        """The core has the deadline. The output is discarded, because events are not protected as logs are."""
+        """Run the `pre_stop` command.
+
+        The core has the deadline. The output is discarded, because events are not protected as logs are.
+        """
         problem = ""
         try:
             # an update may have removed it since
@@ -394,9 +403,8 @@ class TaskRunner:
                 argv = self.expanded((hook.command, *hook.args))
                 ended = await self.driver().exec(self.id_of(attempt), argv, tty=False, io=NoInput())
                 if not ended.successful:
-                    problem = ended.error or (
-                        f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
-                    )
+                    status = f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
+                    problem = ended.error or status
         except (DriverError, EncampError, OSError) as error:
             problem = str(error) or type(error).__name__
         self._post(i.PreStopEnded(attempt=attempt, problem=self.context.redact(problem)))

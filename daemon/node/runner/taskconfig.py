@@ -57,11 +57,12 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     def of(cls, node: Node, region: str, host_env: dict[str, str]) -> NodeView:
         """The facts in a node's record."""
         networks = [each for each in node.node_resources.networks if each.mode == "host"]
+        host_ip = (
+            networks[0].ip if networks else node.attributes.get("unique.network.ip-address", "127.0.0.1")
+        )
         return cls(
             facts=NodeFacts.of(node, region),
-            host_ip=networks[0].ip
-            if networks
-            else node.attributes.get("unique.network.ip-address", "127.0.0.1"),
+            host_ip=host_ip,
             cpu_total_mhz=node.node_resources.cpu_shares,
             host_volumes=node.host_volumes,
             host_env=host_env,
@@ -142,12 +143,12 @@ def task_id(alloc_id: str, task: str, attempt: int) -> str:
 def build(
     placed: Placed, name: str, attempt: int, start: Start, *, layout: AllocLayout, node: NodeView
 ) -> TaskConfig:
-    """The complete configuration for the driver. Blocking (see the module docstring).
-
-    Raises: DriverError, OSError, InvalidInput.
-    """
-    alloc, task = placed.alloc, placed.task(name)
-    capabilities, delivered, devices = start.capabilities, start.delivered, start.devices
+    """The driver's configuration. Blocking (see the module docstring). Raises: DriverError, OSError, InvalidInput."""
+    alloc = placed.alloc
+    task = placed.task(name)
+    capabilities = start.capabilities
+    delivered = start.delivered
+    devices = start.devices
     env, interpolator = environment_of(
         placed,
         task,
@@ -174,12 +175,12 @@ def build(
     if mode == "bridge":
         network = task_network(placed.network, wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
-        dns = placed.group.networks[0].dns if placed.group.networks else None
-        # an engine writes the file itself, and knows which network its container is in
-        is_image = capabilities.fs_isolation == "image"
-        if dns or (on_host and mode == "host" and not is_image and not _covers_resolver(mounts)):
-            servers = on_engine if is_image else on_host
-            mounts += (resolver_mount(dns or DNSConfig(), layout.task(name), interpolator, servers),)
+        dns = _dns_to_mount(
+            placed.group, capabilities, mounts, uses_node_dns=bool(on_host) and mode == "host"
+        )
+        if dns is not None:
+            servers = on_engine if capabilities.fs_isolation == "image" else on_host
+            mounts += (resolver_mount(dns, layout.task(name), interpolator, servers),)
     return TaskConfig(
         id=task_id(alloc.id, name, attempt),
         alloc_id=alloc.id,
@@ -211,19 +212,30 @@ def build(
     )
 
 
+def _dns_to_mount(
+    group: TaskGroup, capabilities: Capabilities, mounts: tuple[Mount, ...], *, uses_node_dns: bool
+) -> DNSConfig | None:
+    """The settings for a resolv.conf that the node mounts into the task; None if it needs none."""
+    if group.networks and group.networks[0].dns:
+        return group.networks[0].dns
+    if capabilities.fs_isolation == "image":
+        return None  # an engine writes the file itself, and knows which network its container is in
+    if uses_node_dns and not _covers_resolver(mounts):
+        return DNSConfig()
+    return None
+
+
 def _covers_resolver(mounts: tuple[Mount, ...]) -> bool:
     return any(mount.task_path.strip("/") in ("etc", "etc/resolv.conf") for mount in mounts)
 
 
 def wanted_network(placed: Placed) -> Network:
-    """Without the name servers to which the node's own forwards."""
-    wanted, network = placed.group.networks[0], placed.network
-    if (
-        wanted.dns
-        and network
-        and network.is_only_name_server
-        and forwarders(placed.job, wanted, network.name_server)
-    ):
+    """The group's network block, without its name servers if the node's own name server forwards to them."""
+    wanted = placed.group.networks[0]
+    network = placed.network
+    if not wanted.dns or not network:
+        return wanted
+    if network.is_only_name_server and forwarders(placed.job, wanted, network.name_server):
         return msgspec.structs.replace(wanted, dns=msgspec.structs.replace(wanted.dns, servers=()))
     return wanted
 
@@ -231,9 +243,11 @@ def wanted_network(placed: Placed) -> Network:
 def _mounts(
     placed: Placed, task: Task, start: Start, node: NodeView, names: Interpolator
 ) -> tuple[Mount, ...]:
-    group, index, of_node = placed.group, placed.alloc.index, {**start.volumes, **node.host_volumes}
+    group = placed.group
+    index = placed.alloc.index
+    host_volumes = {**start.volumes, **node.host_volumes}
     return (
-        *volume_mounts(task, group, of_node, names, index, start.csi_volumes),
+        *volume_mounts(task, group, host_volumes, names, index, start.csi_volumes),
         *csi_mounts(task, group, start.csi_volumes, names, index, start.capabilities),
         *start.mounts,
     )
@@ -297,12 +311,14 @@ def task_user(
 
 def driver_ports(config: dict[str, Any]) -> dict[str, int]:
     """Ports inside the task by label, if the driver's block has a `port_map` (one map, or a list of maps)."""
-    found: dict[str, int] = {}
+    by_label: dict[str, int] = {}
     maps = config.get("port_map")
-    for ports in maps if isinstance(maps, list) else [maps]:
+    if not isinstance(maps, list):
+        maps = [maps]
+    for ports in maps:
         if isinstance(ports, dict):
-            found.update({label: int(port) for label, port in ports.items() if str(port).isdecimal()})
-    return found
+            by_label.update({label: int(port) for label, port in ports.items() if str(port).isdecimal()})
+    return by_label
 
 
 def port_mappings(placed: Placed, task: Task) -> tuple[PortMapping, ...]:

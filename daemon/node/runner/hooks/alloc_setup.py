@@ -45,7 +45,7 @@ class AllocSetupHook:
         return placed.group.ephemeral_disk.migrate and bool(previous) and not self._deps.holds(previous)
 
     def wait(self, placed: Placed) -> None:
-        """Wait for them in the background, then post `PredecessorDone`."""
+        """Wait for predecessors and migrated data in the background, then post `PredecessorDone`."""
         self._waiting.keep("predecessor", lambda: self._wait(placed), placed.alloc.id)
 
     async def _wait(self, placed: Placed) -> None:
@@ -64,8 +64,10 @@ class AllocSetupHook:
         self._post(i.PredecessorDone())
 
     async def prepare(self, placed: Placed, *, again: bool) -> AllocNetwork | None:
-        """Create what is missing. Returns the allocation's own network. Raises: OSError, LookupError,
-        NetworkProblem."""
+        """Create what is missing of directories, network and mesh. Returns the allocation's own network.
+
+        `again`: it was prepared before, and its tasks may be running. Raises: OSError, LookupError, NetworkProblem.
+        """
         if self._failure is not None:
             raise self._failure
         node = self._deps.view()
@@ -104,11 +106,11 @@ class AllocSetupHook:
         return network
 
     def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
-        found = []
+        dirs = []
         for task in placed.group.tasks:
             driver = self._deps.drivers.held(task.driver)
             capabilities = driver.capabilities if driver is not None else Capabilities()
-            found.append(
+            dirs.append(
                 TaskDirs(
                     name=task.name,
                     user=task_user(placed, task, layout=self._layout, node=node, capabilities=capabilities),
@@ -117,10 +119,10 @@ class AllocSetupHook:
                     has_volumes=bool(task.volume_mounts),
                 )
             )
-        return tuple(found)
+        return tuple(dirs)
 
     def _prepare_disk(self, dirs: tuple[TaskDirs, ...], previous: str) -> None:
-        """`previous`: the allocation whose data it inherits, if any."""
+        """Create the directories. `previous`: the allocation whose data it inherits, if any."""
         disk = self._deps.disk
         disk.prepare(self._layout, dirs)
         if previous:

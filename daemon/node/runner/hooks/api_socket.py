@@ -37,7 +37,8 @@ class ApiSocketHook(TaskHook):
             self._close = None
 
     def _listen(self) -> None:
-        context, before = self.context, self._close
+        context = self.context
+        close_previous = self._close
         assert context.deps.serve_api is not None
         try:
             with Folder.at(context.layout.root) as root, root.reach((context.name, "secrets")) as secrets:
@@ -45,8 +46,8 @@ class ApiSocketHook(TaskHook):
         except OSError as error:
             log.warning("task %s has no secrets/%s: %s", context.name, API_SOCKET, error)
         else:
-            if before is not None:
-                before()
+            if close_previous is not None:
+                close_previous()
 
 
 def listen_in(folder: Folder) -> socket.socket:

@@ -84,15 +84,18 @@ class ArtifactHook(TaskHook):
 
     async def prestart(self, start: Start) -> None:
         """Download the artifacts that the task does not have yet."""
-        layout, task = self.context.layout, self.context.task
+        layout = self.context.layout
+        task = self.context.task
         start.wrote_files = True
         done = await in_thread(staging.read_marks, layout, task.name)
         # compared before interpolation, because variables may have changed since the download
-        missing = [each for each in task.artifacts if _digest(each) not in done]
+        missing = [artifact for artifact in task.artifacts if _digest(artifact) not in done]
         if not missing:
             return
         names = self.context.interpolator(start.capabilities, start.delivered)
-        downloads = [self._plan(_interpolated(each, names), names.text(task.user)) for each in missing]
+        downloads = [
+            self._plan(_interpolated(artifact, names), names.text(task.user)) for artifact in missing
+        ]
         await in_thread(staging.clear, layout, task.name)
         self._report(f"Downloading {', '.join(map(str, downloads))}")
         stack = ExitStack()
@@ -100,7 +103,7 @@ class ArtifactHook(TaskHook):
             problems = await self._download_all(downloads, stack)
         finally:
             await in_thread(stack.close)
-        done |= {_digest(each) for at, each in enumerate(missing) if at not in problems}
+        done |= {_digest(artifact) for index, artifact in enumerate(missing) if index not in problems}
         await in_thread(staging.write_marks, layout, task.name, done)
         if problems:
             raise ArtifactError("; ".join(problems.values()))
@@ -194,7 +197,10 @@ class ArtifactHook(TaskHook):
         """Wait for the downloads, and report their progress."""
         wait_s = FIRST_PROGRESS_S
         try:
-            while not (await asyncio.wait([work], timeout=wait_s))[0]:
+            while True:
+                done, _ = await asyncio.wait([work], timeout=wait_s)
+                if done:
+                    return
                 wait_s *= 2
                 self._report(f"Still downloading {', '.join(map(str, downloads))}")
         finally:
@@ -220,10 +226,13 @@ def _interpolated(artifact: Artifact, names: Interpolator) -> Artifact:
 
 def _install(download: _Download, folder: Folder, layout: AllocLayout) -> None:
     """Validate the downloaded files, and move them to their destination. Blocking."""
-    made_by = downloader()[0]
-    # in a task's directory, this name is reserved for the agent
-    reserved = ("private",) if len(download.parts) == 1 and download.parts != ("alloc",) else ()
-    inspection = staging.Inspection(made_by if made_by >= 0 else os.geteuid(), download.owner, reserved)
+    downloader_uid, _ = downloader()
+    if downloader_uid < 0:
+        downloader_uid = os.geteuid()
+    is_task_directory = len(download.parts) == 1 and download.parts != ("alloc",)
+    # there, this name is reserved for the agent
+    reserved = ("private",) if is_task_directory else ()
+    inspection = staging.Inspection(downloader_uid, download.owner, reserved)
     inspection.settle(folder, external_links=download.source.external_links)
     staging.put(folder, layout, download.parts)
 

@@ -110,14 +110,15 @@ class TaskContext:
 
     def interpolator(self, capabilities: Capabilities, delivered: Delivered) -> Interpolator:
         """Expands `${...}` in the task's paths and URLs, secrets included."""
-        return environment_of(
+        _, interpolator = environment_of(
             self.placed(),
             self.task,
             layout=self.layout,
             node=self.deps.view(),
             capabilities=capabilities,
             secrets=delivered.secrets,
-        )[1]
+        )
+        return interpolator
 
     async def owner(self, capabilities: Capabilities) -> tuple[int, int] | None:
         """The uid and gid that own the task's files; None if its image chooses the user. Raises: HookError."""
@@ -151,7 +152,9 @@ class TaskContext:
     async def lack_of_space(self) -> str:
         """Why a start would fail now for lack of disk space; "" if it would not."""
         has_space = await asyncio.to_thread(self.deps.disk.has_space)
-        return self.unstored or ("" if has_space else "The disk of the node's data directory is full")
+        if self.unstored:
+            return self.unstored
+        return "" if has_space else "The disk of the node's data directory is full"
 
     async def wait_for_space(self, what: str) -> None:
         """Wait until the task could be started. An event says that `what` waits."""

@@ -44,7 +44,8 @@ class HookChain:
 
     async def prestart(self, capabilities: Capabilities) -> Start:
         """Prepare an attempt. The context keeps the values of the last start until all hooks have succeeded."""
-        context, last = self._context, self._context.delivered
+        context = self._context
+        last = context.delivered
         start = Start(capabilities, delivered.Delivered(seed=last.seed, keys=last.keys))
         for entry in self._entries:
             await self._hook(entry).prestart(start)

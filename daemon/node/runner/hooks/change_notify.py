@@ -28,8 +28,10 @@ async def send_signal(context: TaskContext, running: Running, signal: str, why: 
 
 async def run_scripts(context: TaskContext, running: Running, templates: Iterable[Template]) -> None:
     """Run the change scripts of these templates inside the task, each once."""
-    for script in dict.fromkeys(each.change_script for each in templates if each.change_script is not None):
-        argv, why = [script.command, *script.args], ""
+    scripts = [template.change_script for template in templates if template.change_script is not None]
+    for script in dict.fromkeys(scripts):
+        argv = [script.command, *script.args]
+        why = ""
         try:
             async with asyncio.timeout(script.timeout_ns / NS_PER_S):
                 result = await running.driver.exec(running.task_id, argv, tty=False, io=NoInput())

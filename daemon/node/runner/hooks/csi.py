@@ -29,7 +29,7 @@ class CSIVolumeHook(TaskHook):
     """Waits until the allocation's CSI volumes are mounted. They are unmounted when the allocation has ended."""
 
     async def prestart(self, start: Start) -> None:
-        """Raises: DriverError."""
+        """Note where each volume is mounted. Raises: DriverError."""
         alloc = self.context.placed().alloc
         for id_ in alloc.allocated_resources.shared.csi_volumes:
             mounter = self.context.deps.csi.mounter((alloc.namespace, id_))
@@ -50,7 +50,7 @@ class CSIPluginHook(TaskHook):
 
     @cached_property
     def _sockets(self) -> str:
-        """Short, because the path of a socket is limited."""
+        """The directory of the plugin's socket. It is short, because the path of a socket is limited."""
         name = f"{self.context.placed().alloc.id}/{self.context.name}"
         return f"sockets/{hashlib.sha256(name.encode()).hexdigest()[:16]}"
 
@@ -61,19 +61,21 @@ class CSIPluginHook(TaskHook):
         return _absolute(self._config.stage_publish_base_dir)
 
     async def prestart(self, start: Start) -> None:
-        """Raises: HookError, OSError."""
-        context, config, host = self.context, self._config, self.context.deps.csi.host
-        is_isolated, driver = start.capabilities.fs_isolation != "none", context.task.driver
-        if (
-            is_isolated
-            and context.deps.view().facts.attributes.get(f"driver.{driver}.privileged.enabled") != "true"
-        ):
+        """Create and mount the plugin's directories, and tell it where to listen. Raises: HookError, OSError."""
+        context = self.context
+        config = self._config
+        host = context.deps.csi.host
+        driver = context.task.driver
+        is_isolated = start.capabilities.fs_isolation != "none"
+        privileged = f"driver.{driver}.privileged.enabled"
+        if is_isolated and context.deps.view().facts.attributes.get(privileged) != "true":
             raise HookError(
                 f"a CSI plugin can mount on its node, and so needs allow_privileged = true in the agent's plugin "
                 f'"{driver}" block',
                 recoverable=False,
             )
-        base, inside = plugin_directory(config.id, config.type), _absolute(config.mount_dir)
+        base = plugin_directory(config.id, config.type)
+        inside = _absolute(config.mount_dir)
         await asyncio.to_thread(host.prepare_plugin, self._sockets, base, is_isolated=is_isolated)
         shared = partial(Mount, propagation="bidirectional")
         start.mounts.append(shared(host_path=str(host.root / self._sockets), task_path=inside))
@@ -82,24 +84,31 @@ class CSIPluginHook(TaskHook):
                 shared(host_path=str(host.root / base), task_path=self._base(start.capabilities))
             )
             start.mounts.append(Mount(host_path="/dev", task_path="/dev"))
-        socket = f"{inside if is_isolated else host.root / self._sockets}/csi.sock"
-        if not is_isolated and len(socket.encode()) > _SOCKET_PATH_MAX:
-            # through the link in the task's directory
-            socket = f"/proc/self/cwd{inside}/csi.sock"
+            socket = f"{inside}/csi.sock"
+        else:
+            socket = f"{host.root / self._sockets}/csi.sock"
+            if len(socket.encode()) > _SOCKET_PATH_MAX:
+                # through the link in the task's directory
+                socket = f"/proc/self/cwd{inside}/csi.sock"
         if "CSI_ENDPOINT" not in context.task.env:
             start.env["CSI_ENDPOINT"] = f"unix://{socket}"
 
     async def poststart(self, running: Running) -> None:
         """Probe the plugin, and restart it as failed if it does not become ready in time."""
-        context, config, csi = self.context, self._config, self.context.deps.csi
+        context = self.context
+        config = self._config
+        csi = context.deps.csi
         info = CSIPluginInfo(plugin_id=config.id, type=config.type, alloc_id=context.placed().alloc.id)
         plugin = Plugin(csi.host, info, self._sockets, self._base(running.driver.capabilities))
-        now_s, timeout_s = asyncio.get_running_loop().time, config.health_timeout_ns / NS_PER_S
-        began_s, was_ready = now_s(), False
+        now_s = asyncio.get_running_loop().time
+        timeout_s = config.health_timeout_ns / NS_PER_S
+        began_s = now_s()
+        was_ready = False
         try:
             while True:
                 info = await plugin.probe()
-                was_ready, age_s = was_ready or info.healthy, now_s() - began_s
+                was_ready = was_ready or info.healthy
+                age_s = now_s() - began_s
                 if not was_ready and age_s >= timeout_s:
                     why = f'the CSI plugin "{config.id}" is not ready after {timeout_s:g} s: {info.health_description}'
                     context.post(i.CheckFailed(task=context.name, reason=context.redact(why)))

@@ -44,11 +44,12 @@ class IdentityHook(TaskHook):
 
     async def prestart(self, start: Start) -> None:
         """Get new tokens, for the task's files and its environment."""
-        identities, delivered = self.context.task.identities, start.delivered
+        identities = self.context.task.identities
+        delivered = start.delivered
         owner = await self.context.owner(start.capabilities)
         last = self.context.delivered
         # even if they have expired: the task would have no better ones if it had kept running
-        can_reuse = all(each.name in last.identities for each in identities)
+        can_reuse = all(identity.name in last.identities for identity in identities)
         timeout_s = _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
         for attempt in count():
             try:
@@ -67,12 +68,16 @@ class IdentityHook(TaskHook):
                 if not attempt:
                     self.context.note(f"{MISSING_INPUT}a response from the servers")
         delivered.first += tokens.values()
-        delivered.tokens |= {each.variable: tokens[each.name] for each in identities if each.env}
+        delivered.tokens |= {
+            identity.variable: tokens[identity.name] for identity in identities if identity.env
+        }
 
     async def poststart(self, running: Running) -> None:
         """Renew tokens before they expire, and apply their `change_mode`."""
-        context, delivered, why = self.context, self.context.delivered, "Its identity was renewed"
-        while any(each.ttl_ns for each in context.task.identities):
+        context = self.context
+        delivered = context.delivered
+        why = "Its identity was renewed"
+        while any(identity.ttl_ns for identity in context.task.identities):
             due = await self.wait_until_due(context.task.identities, delivered.renew_ns)
             try:
                 owner = await context.owner(running.driver.capabilities)
@@ -83,11 +88,11 @@ class IdentityHook(TaskHook):
                 continue
             delivered.add(tokens.values())
             context.save()
-            if any(each.change_mode == "restart" for each in due):
+            if any(identity.change_mode == "restart" for identity in due):
                 await context.restart(why)
-            for each in due:
-                if each.change_mode == "signal":
-                    await send_signal(context, running, each.change_signal, why)
+            for identity in due:
+                if identity.change_mode == "signal":
+                    await send_signal(context, running, identity.change_signal, why)
 
     async def renew(
         self,
@@ -100,7 +105,8 @@ class IdentityHook(TaskHook):
 
         Raises: HookError.
         """
-        context, deps = self.context, self.context.deps
+        context = self.context
+        deps = context.deps
         try:
             async with asyncio.timeout(timeout_s):
                 tokens = await self._sign()
@@ -108,24 +114,30 @@ class IdentityHook(TaskHook):
             raise _Unsigned(f"no server has signed its identities within {timeout_s:g} s") from None
         # the user of an image is not known, and must be able to read its token
         mode = Template(perms="0600") if owner is not None else Template()
-        for each in identities:
-            if each.file:
+        for identity in identities:
+            if identity.file:
                 try:
                     await asyncio.to_thread(
-                        write_file, context.layout, context.name, each.path, tokens[each.name], mode, owner
+                        write_file,
+                        context.layout,
+                        context.name,
+                        identity.path,
+                        tokens[identity.name],
+                        mode,
+                        owner,
                     )
                 except (OSError, EncampError) as error:
-                    raise HookError(f"{each.path} cannot be written: {error}") from None
-        for each in identities:
-            delivered.identities[each.name] = tokens[each.name]
-            delivered.renew_ns[each.name] = deps.now_ns() + _interval_ns(
-                each, 1 + 0.1 * deps.random_.random()
-            )
-        return {each.name: tokens[each.name] for each in identities}
+                    raise HookError(f"{identity.path} cannot be written: {error}") from None
+        for identity in identities:
+            delivered.identities[identity.name] = tokens[identity.name]
+            jitter = 1 + 0.1 * deps.random_.random()
+            delivered.renew_ns[identity.name] = deps.now_ns() + _interval_ns(identity, jitter)
+        return {identity.name: tokens[identity.name] for identity in identities}
 
     async def _sign(self) -> Mapping[str, str]:
         """Ask for new tokens until a server answers. After a boot, every other try accepts one without a leader."""
-        name, deps = self.context.name, self.context.deps
+        name = self.context.name
+        deps = self.context.deps
         is_first_start = not self.context.has_delivered
         max_s = 1.0 if is_first_start else _BACKOFF_MAX_S
         tries = 0
@@ -137,7 +149,7 @@ class IdentityHook(TaskHook):
                 )
             except EncampError as error:
                 tries += 1
-                if tries.bit_count() == 1:
+                if tries.bit_count() == 1:  # at 1, 2, 4, 8, ...
                     log.warning("task %s: signing its identities failed and will be retried: %s", name, error)
                 await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=max_s, random_=deps.random_))
 
@@ -148,14 +160,14 @@ class IdentityHook(TaskHook):
         now_ns = self.context.deps.now_ns()
         # a clock that was set back must not let a token expire
         left_ns = {
-            each: min(renew_ns.get(each.name, 0) - now_ns, _interval_ns(each, 1.1))
-            for each in identities
-            if each.ttl_ns
+            identity: min(renew_ns.get(identity.name, 0) - now_ns, _interval_ns(identity, 1.1))
+            for identity in identities
+            if identity.ttl_ns
         }
         first_ns = max(0, min(left_ns.values()))
         await asyncio.sleep(first_ns / NS_PER_S)
         # tokens that are nearly due are renewed too, so that tokens with the same TTL cause one restart
-        return [each for each, ns in left_ns.items() if ns - first_ns <= each.ttl_ns // 10]
+        return [identity for identity, ns in left_ns.items() if ns - first_ns <= identity.ttl_ns // 10]
 
 
 def _interval_ns(identity: Identity, jitter: float) -> int:

@@ -17,7 +17,8 @@ class PayloadHook(TaskHook):
 
     async def prestart(self, start: Start) -> None:
         """Write the file again for each attempt."""
-        context, block = self.context, self.context.task.dispatch_payload
+        context = self.context
+        block = context.task.dispatch_payload
         assert block is not None
         file = context.interpolator(start.capabilities, start.delivered).text(block.file)
         payload = unpack_payload(context.placed().job.payload)

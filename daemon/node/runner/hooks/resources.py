@@ -10,7 +10,7 @@ class DeviceHook(TaskHook):
     """Reserves the task's devices with their plugins."""
 
     async def prestart(self, start: Start) -> None:
-        """Raises: DriverError."""
+        """Add the reservation to the start. Raises: DriverError."""
         start.devices = await self.context.deps.devices.reserve(self.context.resources.devices)
 
 
@@ -18,6 +18,6 @@ class VolumeHook(TaskHook):
     """Waits until the group's dynamic host volumes have been created."""
 
     async def prestart(self, start: Start) -> None:
-        """Raises: DriverError."""
+        """Add the volumes to the start. Raises: DriverError."""
         placed = self.context.placed()
         start.volumes |= await self.context.deps.volumes.of(placed.alloc, placed.group)

@@ -23,12 +23,12 @@ _STOP_S = 600.0
 
 
 def _kept_root(context: TaskContext) -> Path:
-    """Beside the directory of all allocations."""
+    """The directory of kept copies, beside that of all allocations."""
     return context.layout.task(context.name).parents[2] / "kept-copies"
 
 
 class CopiesHook(TaskHook):
-    """For a task that has such copies. It follows the templates, which write them."""
+    """Passes a task's writable copies on to its replacement. It follows the templates, which write them."""
 
     async def prestart(self, start: Start) -> None:
         context = self.context
@@ -42,13 +42,12 @@ class CopiesHook(TaskHook):
 
 
 class SeedsHook(TaskHook):
-    """It follows the templates, which write the seeds."""
+    """Merges seeds into their volumes. It follows the templates, which write the seeds."""
 
     async def prestart(self, start: Start) -> None:
         placed = self.context.placed()
-        for mount in {
-            mount.volume: mount for mount in self.context.task.volume_mounts if mount.seed
-        }.values():
+        seeded_mounts = {mount.volume: mount for mount in self.context.task.volume_mounts if mount.seed}
+        for mount in seeded_mounts.values():
             request = placed.group.volumes[mount.volume]
             volume = start.volumes.get(source_of(request, placed.alloc.index))
             if volume is None or request.read_only:
@@ -69,9 +68,8 @@ class SeedsHook(TaskHook):
         """The last allocations whose tasks have a copy that belongs into the volume."""
         job = self.context.placed().job
         latest: dict[tuple[str, str], tuple[User, str]] = {}
-        for owner in sorted(
-            self.context.deps.allocations_of(job), key=lambda each: each.placed.alloc.create_index
-        ):
+        owners = self.context.deps.allocations_of(job)
+        for owner in sorted(owners, key=lambda owner: owner.placed.alloc.create_index):
             placed = owner.placed
             for task in placed.group.tasks:
                 targets = lasting_copies(placed.job, placed.group, task)
@@ -81,21 +79,22 @@ class SeedsHook(TaskHook):
         return [(owner, task) for owner, task in latest.values() if owner.done.is_set() or owner.is_leaving]
 
     def _merge(self, path: str, mount: VolumeMount, holders: list[tuple[User, str]]) -> list[str]:
-        """Returns events. Blocking. Raises: OSError."""
-        job, root = self.context.placed().job, _kept_root(self.context)
+        """Merge the kept copies and the seed into the volume. Returns events. Blocking. Raises: OSError."""
+        job = self.context.placed().job
+        root = _kept_root(self.context)
         events = []
         with seeded.opened(path) as volume:
             # they may have ended under an earlier version
             for holder, task in holders:
                 kept_copies.keep(root, holder.placed, holder.layout, task)
-            copies = [
-                (inside, kept)
-                for kept in kept_copies.listed(root, job.key)
-                if (inside := _subpath(job, mount.volume, kept.record.task, kept.record.target))
-            ]
+            copies = []
+            for kept in kept_copies.listed(root, job.key):
+                if inside := _subpath(job, mount.volume, kept.record.task, kept.record.target):
+                    copies.append((inside, kept))
             # outer paths first
             for inside, kept in sorted(copies, key=lambda copy: copy[0]):
                 if inside != DATA:
+                    # the copy is only a part of the volume, so the rest must exist first
                     events += self._merge_seed(volume, mount)
                 events += _merge_copy(volume, kept, inside)
             return events + self._merge_seed(volume, mount)
@@ -107,19 +106,23 @@ class SeedsHook(TaskHook):
             if name not in source.names():
                 return []
             conflicts = volume.merge_seed(f"{self.context.placed().alloc.id[:8]}-{task}", source, name)
-        return (
-            [f"the service's version of {', '.join(conflicts[:5])} stays, not the job's"] if conflicts else []
-        )
+        if not conflicts:
+            return []
+        return [f"the service's version of {', '.join(conflicts[:5])} stays, not the job's"]
 
 
 def _subpath(job: Job, label: str, name: str, target: str) -> str:
-    """What that task now has of the volume at `target`, or "". If it is gone, any task may be its successor."""
+    """The subpath of the volume `label` that the task `name` now mounts at `target`, or "".
+
+    If the job no longer has that task, any task may be its successor.
+    """
     tasks = [task for group in job.task_groups for task in group.tasks]
     successors = [task for task in tasks if task.name == name] or tasks
-    mounts = (mount for task in successors for mount in task.volume_mounts if mount.seed)
-    return next(
-        (mount.subpath for mount in mounts if (mount.volume, mount.destination) == (label, target)), ""
-    )
+    for task in successors:
+        for mount in task.volume_mounts:
+            if mount.seed and mount.volume == label and mount.destination == target:
+                return mount.subpath
+    return ""
 
 
 def _merge_copy(volume: seeded.SeededVolume, kept: kept_copies.Kept, inside: str) -> list[str]:

@@ -12,8 +12,9 @@ class ServiceRulesHook(TaskHook):
     """Runs after the templates, whose variables the services may use."""
 
     async def prestart(self, start: Start) -> None:
-        """Raises: HookError."""
-        placed, task = self.context.placed(), self.context.task
+        """Check each service of the task. Raises: HookError."""
+        placed = self.context.placed()
+        task = self.context.task
         names = interpolator_of(placed, task, self.context.deps.view()).with_env(start.delivered.env)
         for service in task.services:
             if fault := fault_of(placed, task, service, names):

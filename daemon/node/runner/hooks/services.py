@@ -83,7 +83,8 @@ class ServiceHook:
         `rendered`: by task, the variables that its templates have set.
         """
         if placed is not self._placed or rendered != self._rendered:
-            self._placed, self._rendered = placed, rendered
+            self._placed = placed
+            self._rendered = rendered
             self._registrations = (
                 registrations_of(placed, self._deps.view(), rendered) if placed.group.all_services else ()
             )
@@ -93,26 +94,35 @@ class ServiceHook:
         self._set_checks(
             tuple(self._with_task_address(check) for registration in checked for check in registration.checks)
         )
-        self._instances = tuple(
-            replace(
-                instance,
-                status=self.checks.health(registration.checks),
-                is_suspected=self.checks.is_suspected(registration.checks),
-            )
-            for registration in self._registrations
-            if self._is_registered(registration)
-            and (instance := self._with_address(registration)) is not None
-        )
+        instances = []
+        for registration in self._registrations:
+            if not self._is_registered(registration):
+                continue
+            instance = self._with_address(registration)
+            if instance is not None:
+                status = self.checks.health(registration.checks)
+                is_suspected = self.checks.is_suspected(registration.checks)
+                instances.append(replace(instance, status=status, is_suspected=is_suspected))
+        self._instances = tuple(instances)
         return self._instances if self._registrations else None
 
-    def _is_registered(self, registration: Registration) -> bool:
+    def _is_serving(self, task_name: str) -> bool:
+        """Whether a task, or the group (""), is in a state in which it offers its services."""
         record = self._core.record
         is_restarting = record.restart is not None and record.restart.is_whole
-        is_due = record.phase == AllocPhase.RUNNING and not is_restarting and self._core.may_start_tasks
-        if registration.instance.task:
-            task = self._core.tasks[registration.instance.task]
-            is_due = task.is_running and (is_due or not task.spec.leaves_with_group)
-            is_due = is_due and not (is_restarting and task.spec.has_own_routes)
+        is_group_up = record.phase == AllocPhase.RUNNING and not is_restarting and self._core.may_start_tasks
+        if not task_name:
+            return is_group_up
+        task = self._core.tasks[task_name]
+        if task.spec.leaves_with_group and not is_group_up:
+            return False
+        if task.spec.has_own_routes and is_restarting:
+            return False
+        return task.is_running
+
+    def _is_registered(self, registration: Registration) -> bool:
+        """Whether the service belongs in the catalog now. One that has become invalid gets an event."""
+        is_due = self._is_serving(registration.instance.task)
         if is_due and registration.fault:
             # the task had started before an update or a template changed the value, which may be a secret
             outcome = "is not registered" if registration.is_withheld else "will fail the next start"
@@ -124,7 +134,8 @@ class ServiceHook:
         if (instance.id, text) not in self._noted:
             self._noted.add((instance.id, text))
             note = i.Note(event=task_events.driver_note(self._deps.now_ns(), text))
-            for task in [instance.task] if instance.task else self._core.tasks:
+            tasks = [instance.task] if instance.task else list(self._core.tasks)
+            for task in tasks:
                 self._post(i.ForTask(task=task, input=note))
 
     def _should_check(self, registration: Registration) -> bool:
@@ -150,9 +161,10 @@ class ServiceHook:
     def _address_of(self, task: str) -> str:
         """The task's own address; "": it has none."""
         handle = self._core.tasks[task].record.handle
-        address = handle.ip if handle is not None else ""
+        if handle is not None and handle.ip:
+            return handle.ip
         # a task in its allocation's network has the allocation's address
-        return address or (own_address(self._placed) if self._placed else "")
+        return own_address(self._placed) if self._placed else ""
 
     def _with_task_address(self, check: ServiceCheck) -> ServiceCheck:
         """The check, aimed at the task's own address if it asks for that. A task without one listens on the node's."""
@@ -160,11 +172,12 @@ class ServiceHook:
         if mode == "driver" and (address := self._address_of(check.task)):
             return check._replace(probe=replace(check.probe, host=address))
         if mode == "driver" or (mode in ALLOC_MODES and not check.probe.host):
-            return check._replace(probe=replace(check.probe, host=check.on_node[0], port=check.on_node[1]))
+            host, port = check.on_node
+            return check._replace(probe=replace(check.probe, host=host, port=port))
         return check
 
     def _set_checks(self, checks: tuple[ServiceCheck, ...]) -> None:
-        wanted = {each.id: each for each in checks}
+        wanted = {check.id: check for check in checks}
         if wanted == self._running:
             return
         self._running = wanted
@@ -173,7 +186,7 @@ class ServiceHook:
         )
         self._deps.prober.set_checks(
             self._core.spec.alloc_id,
-            {id_: replace(each.probe, is_eager=self._is_eager) for id_, each in wanted.items()},
+            {id_: replace(check.probe, is_eager=self._is_eager) for id_, check in wanted.items()},
             self._on_result,
             self._run_script,
         )
@@ -202,10 +215,15 @@ class ServiceHook:
             self._post(i.ForTask(task=name, input=i.Note(event=event)))
 
     def _first_event(self, kind: str, task: TaskState) -> str:
-        """Many programs fail their first check while they start, so most first results are no news."""
+        """The type of event for the first result of a check; "": it gets none.
+
+        Many programs fail their first check while they start, so most first results are no news.
+        """
         last = task.last_check_event
-        is_down = last in (EventType.CHECK_FAILING, EventType.CHECK_PENDING)
-        is_down |= not last and self._core.record.healthy is False
+        if last:
+            is_down = last in (EventType.CHECK_FAILING, EventType.CHECK_PENDING)
+        else:
+            is_down = self._core.record.healthy is False
         if kind != EventType.CHECK_FAILING:
             return kind if is_down else ""
         return EventType.CHECK_PENDING if task.restarts and not is_down else ""
@@ -216,7 +234,9 @@ class ServiceHook:
         good_ns = self.checks.good_since_ns(all_checks)
         why_not = "" if good_ns else self.checks.why_not()
         of_main = (
-            each for each in all_checks if not each.task or self._core.tasks[each.task].spec.role == Role.MAIN
+            check
+            for check in all_checks
+            if not check.task or self._core.tasks[check.task].spec.role == Role.MAIN
         )
         passes = bool(self.checks.good_since_ns(of_main))
         checked = i.Checked(
@@ -249,11 +269,11 @@ class ServiceHook:
             placed = self._formerly_routed
         handles = {name: task.record.handle for name, task in core.tasks.items() if task.record.handle}
         listeners = routed_listeners(placed, handles)
-        delay_ns = core.delay_ends_ns
-        until_ns = delay_ns - core.spec.shutdown_delay_ns + REQUEST_DRAIN_NS
+        delay_ends_ns = core.delay_ends_ns
+        until_ns = delay_ends_ns - core.spec.shutdown_delay_ns + REQUEST_DRAIN_NS
         while self._deps.now_ns() < until_ns and await self._deps.prober.has_connections(listeners):
             await asyncio.sleep(_DRAIN_POLL_S)
-            if core.delay_ends_ns != delay_ns:
+            if core.delay_ends_ns != delay_ends_ns:
                 return  # a stop has followed a restart with a delay of its own, or does not wait at all
         self._post(i.GroupDelayOver())
 

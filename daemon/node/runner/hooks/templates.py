@@ -72,8 +72,9 @@ class TemplateHook(TaskHook):
         start.wrote_files = True
 
     def _previous_files(self, templates: Sequence[Template]) -> _Previous | None:
-        """None unless all were rendered before, and are still there. Blocking."""
-        layout, task = self.context.layout, self.context.name
+        """The files of the last render; None unless all of them are still there. Blocking."""
+        layout = self.context.layout
+        task = self.context.name
         digests = files.read_digests(layout, task)
         env: dict[str, str] = {}
         try:
@@ -104,7 +105,9 @@ class TemplateHook(TaskHook):
 
     async def poststart(self, running: Running) -> None:
         """Re-render the templates whenever their data changes."""
-        context, templates, changed = self.context, self.context.task.templates, self._renderer.changed
+        context = self.context
+        templates = context.task.templates
+        changed = self._renderer.changed
         if not running.recovered:
             first = [
                 each for each in templates if each.change_script and each.change_script.run_on_first_render
@@ -114,12 +117,14 @@ class TemplateHook(TaskHook):
             context.delivered.notified = await self._read_digests()
         reported = ""
         while not all(each.once for each in templates):
-            seen, retry_s = changed.value, None
+            seen = changed.value
+            retry_s = None
             try:
                 problem = await self._apply_changes(running)
             except HookError as error:
                 # nothing wakes us when a full disk has space again
-                problem, retry_s = f"The previously rendered files are kept: {error}", _RETRY_S
+                problem = f"The previously rendered files are kept: {error}"
+                retry_s = _RETRY_S
             if problem and problem != reported:
                 context.note(problem)
             reported = problem
@@ -135,7 +140,8 @@ class TemplateHook(TaskHook):
 
     async def _apply_changes(self, running: Running) -> str:
         """Write the changed files and notify the task. Returns a problem to report, or "". Raises: HookError."""
-        context, capabilities = self.context, running.driver.capabilities
+        context = self.context
+        capabilities = running.driver.capabilities
         due, digests, problem = await self._rerender(capabilities)
         if not due:
             return problem
@@ -146,7 +152,7 @@ class TemplateHook(TaskHook):
         # changes that arrived during the delay are merged into this one
         due, digests, problem = await self._rerender(capabilities)
         if not problem and pacing.needs_restart_slot(due) and not has_slot:
-            return await self._apply_changes(running)
+            return await self._apply_changes(running)  # one of those needs a slot, so begin again
         restarts = any(each.change_mode == "restart" for each in due)
         if restarts and not problem:
             problem = await self._restart_blocker(capabilities)
@@ -155,7 +161,8 @@ class TemplateHook(TaskHook):
             await context.restart(f"Its templates have changed: {paths}", is_staggered=has_slot)
         else:
             due = [each for each in due if each.change_mode != "restart"]
-            for signal in dict.fromkeys(each.change_signal for each in due if each.change_mode == "signal"):
+            signals = [template.change_signal for template in due if template.change_mode == "signal"]
+            for signal in dict.fromkeys(signals):
                 await send_signal(context, running, signal, "Its templates have changed")
             await run_scripts(context, running, [each for each in due if each.change_mode == "script"])
         context.delivered.notified.update({each.destination: digests[each.destination] for each in due})
@@ -167,7 +174,8 @@ class TemplateHook(TaskHook):
 
         Returns the templates of which the task must be notified, the digests of all files, and why some are stale.
         """
-        delivered, renderer = self.context.delivered, self._renderer
+        delivered = self.context.delivered
+        renderer = self._renderer
         templates, inputs = renderer.resolve(capabilities, delivered)
         templates = [each for each in templates if not each.once]
         # render with the previous time first, or a template that shows the time would restart its task for ever
@@ -175,8 +183,10 @@ class TemplateHook(TaskHook):
         digests = await self._read_digests()
         changed = {path for path, text in texts.items() if files.digest(text) != digests.get(path)}
         changed |= self._dirty & texts.keys()
-        if timed := [each for each in templates if each.destination in changed and _may_show_time(each)]:
-            texts.update((await renderer.try_texts(timed, inputs))[0])
+        timed = [each for each in templates if each.destination in changed and _may_show_time(each)]
+        if timed:
+            with_current_time, _ = await renderer.try_texts(timed, inputs)
+            texts.update(with_current_time)
         if changed:
             delivered.rendered_ns.update(dict.fromkeys(changed, inputs.now_ns))
             delivered.add(renderer.values())
@@ -184,21 +194,22 @@ class TemplateHook(TaskHook):
             owner = await self.context.owner(capabilities)
             digests = await asyncio.to_thread(self._write, templates, texts, owner, is_start=False)
         due = [
-            each
-            for each in templates
-            if each.change_mode != "noop"
-            and digests.get(each.destination) != delivered.notified.get(each.destination)
+            template
+            for template in templates
+            if template.change_mode != "noop"
+            and digests.get(template.destination) != delivered.notified.get(template.destination)
         ]
-        return due, digests, why and f"The previously rendered files are kept: {why}"
+        problem = f"The previously rendered files are kept: {why}" if why else ""
+        return due, digests, problem
 
     async def _restart_blocker(self, capabilities: Capabilities) -> str:
         """Why a restart would fail on what only a start reads, `once` templates and secrets; "" if it would not."""
         templates, inputs = self._renderer.resolve(capabilities, self.context.delivered)
         once = [each for each in templates if each.once]
         _, why = await self._renderer.try_texts(once, inputs, self.context.task.secrets)
-        return (
-            why and f"The task is not restarted for its changed templates, because it could not start: {why}"
-        )
+        if not why:
+            return ""
+        return f"The task is not restarted for its changed templates, because it could not start: {why}"
 
     async def _read_digests(self) -> dict[str, str]:
         return await asyncio.to_thread(files.read_digests, self.context.layout, self.context.name)
@@ -212,7 +223,8 @@ class TemplateHook(TaskHook):
         is_start: bool,
     ) -> dict[str, str]:
         """Write the texts that have changed. Returns the digests of all files. Blocking. Raises: HookError."""
-        layout, task = self.context.layout, self.context.task
+        layout = self.context.layout
+        task = self.context.task
         before = files.read_digests(layout, task.name)
         digests = dict(before)
         policy = task.restart_policy or self.context.placed().group.restart_policy

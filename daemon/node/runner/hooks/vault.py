@@ -37,7 +37,8 @@ class VaultHook(TaskHook):
 
     async def prestart(self, start: Start) -> None:
         """Wait for a token. A restart keeps the one that the task had."""
-        session, record = self._session, self._session.core.record
+        session = self._session
+        record = session.core.record
         session.resume(is_start=True)
         if session.remote is None:
             return
@@ -57,7 +58,9 @@ class VaultHook(TaskHook):
         session.resume(is_start=False)
         try:
             while True:
-                seen, token, retry_s = session.stepped.value, session.token, None
+                seen = session.stepped.value
+                token = session.token
+                retry_s = None
                 if token and token != session.core.record.delivered:
                     try:
                         await self._replace(token, running)
@@ -73,8 +76,10 @@ class VaultHook(TaskHook):
         await self._session.close()
 
     async def _replace(self, token: str, running: Running) -> None:
-        """Raises: HookError."""
-        context, session, mode = self.context, self._session, self._vault.change_mode
+        """Give the running task a new token, and apply `change_mode`. Raises: HookError."""
+        context = self.context
+        session = self._session
+        mode = self._vault.change_mode
         if token != self._written:
             await self._deliver(token, running.driver.capabilities, context.delivered)
             context.delivered.add([token])
@@ -82,9 +87,9 @@ class VaultHook(TaskHook):
             session.on_change()
         if mode == "restart":
             answers = session.answers()
-            if not all(
-                each.call in answers and answers[each.call].text for each in session.core.record.entries
-            ):
+            calls = (entry.call for entry in session.core.record.entries)
+            has_all_secrets = all(call in answers and answers[call].text for call in calls)
+            if not has_all_secrets:
                 # the task could not start yet; this is tried again after the next step
                 return
             await context.restart(_REASON)
@@ -96,8 +101,9 @@ class VaultHook(TaskHook):
         session.save()
 
     async def _deliver(self, token: str, capabilities: Capabilities, delivered: Delivered) -> None:
-        """Raises: HookError."""
-        context, remote = self.context, self._session.remote
+        """Put the token into the task's file and environment. Raises: HookError."""
+        context = self.context
+        remote = self._session.remote
         assert remote is not None
         if not self._vault.disable_file:
             owner = await context.owner(capabilities)
