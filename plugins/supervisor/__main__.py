@@ -101,7 +101,8 @@ def main(argv: list[str]) -> int:
     os.chdir("/")
     become_subreaper()
     # each task needs several file descriptors
-    raise_own(GIVEN[1])
+    _, hard_limit = GIVEN
+    raise_own(hard_limit)
 
     def upgrade() -> None:
         keep = [lock, listener.fileno()]

@@ -21,7 +21,8 @@ _LOOK_S = 0.05
 
 def adopt(task: Task) -> None:
     """Continue to supervise a task from its record."""
-    if task.state == "starting" and not task.main[0]:
+    pid, start = task.main
+    if task.state == "starting" and not pid:
         # no process was created yet; the client will repeat its request
         task.dispose()
         task.on_change(task, "abandoned")
@@ -36,12 +37,11 @@ def adopt(task: Task) -> None:
         pump.turn()
     if task.state == "exited":
         return
-    pid, start = task.main
     stat = read_stat(pid) if pid else None
     # the current parent is the process that will reap it
     task.record["parent"] = stat.ppid if stat is not None and stat.start == start else 0
-    alive = bool(pid) and task.record.get("boot") == boot_id()
-    fd = open_process(pid, start) if alive else None
+    may_be_alive = bool(pid) and task.record.get("boot") == boot_id()
+    fd = open_process(pid, start) if may_be_alive else None
     if task.state == "ending":
         _resume_ending(task, fd)
     elif fd is not None:
@@ -60,7 +60,7 @@ def _resume_ending(task: Task, fd: int | None) -> None:
     if fd is not None:
         task.pidfd = fd
     status = task.record["exit"]
-    task.record["state"] = "running"
+    task.record["state"] = "running"  # or `finish` would take it for done
     task.finish(status)
 
 
@@ -82,14 +82,17 @@ def settle_lost(task: Task, client_pids: set[int]) -> int:
     """
     if task.state != "lost" or task.report_timer is not None:
         return 0
-    stat = read_stat(task.main[0])
-    there = stat is not None and stat.start == task.main[1]
-    parent: int = stat.ppid if there and stat is not None else task.record.get("parent", 0)
+    pid, start = task.main
+    stat = read_stat(pid)
+    if stat is not None and stat.start != start:
+        stat = None  # another process has its pid by now
+    parent: int = stat.ppid if stat is not None else task.record.get("parent", 0)
     reaper = parent if parent in client_pids else 0
     # The process was dying at the adoption, and its parent has ended since. A client may have inherited and reaped it
     # before this check. It then reports the status without a request.
-    inherited = bool(client_pids) and not there and parent > 0 and read_stat(parent) is None
-    _await_end(task, time.monotonic() + (REPORT_S if reaper or inherited else _NOTE_S))
+    inherited = bool(client_pids) and stat is None and parent > 0 and read_stat(parent) is None
+    wait_s = REPORT_S if reaper or inherited else _NOTE_S
+    _await_end(task, time.monotonic() + wait_s)
     return reaper
 
 

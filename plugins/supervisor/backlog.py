@@ -39,7 +39,8 @@ class Backlog:
             self._give_up(next(iter(self._pumps)))
         for old in list(self._pumps)[:-WHOLE_MAX]:
             old.drop_unread()
-        self._timer = self._timer or self._loop.later(RETRY_S, self._retry)
+        if self._timer is None:
+            self._timer = self._loop.later(RETRY_S, self._retry)
 
     def flush(self) -> None:
         """Write what can be written now, the oldest output first."""

@@ -116,7 +116,8 @@ class SupervisorClient:
     @property
     def machine(self) -> Machine | None:
         """The usable cgroup hierarchies. Once found, they are kept: the list of mounts grows with each task."""
-        self._machine = self._machine or self.cgroups()[0]
+        if self._machine is None:
+            self._machine, _ = self.cgroups()
         return self._machine
 
     @staticmethod
@@ -279,6 +280,7 @@ class SupervisorClient:
         except asyncio.CancelledError:
             if not link.closed.is_set():
                 _, cancelled = link.request("cancel", run=number)
+                # marks an error as retrieved, because nobody waits for this answer
                 cancelled.add_done_callback(lambda done: done.cancelled() or done.exception())
             raise
         except LinkLost:

@@ -39,8 +39,9 @@ def find_program(command: str, task_dir: str, path: str) -> str:
     for candidate in candidates:
         if _is_program(candidate):
             return candidate
-    if found := next(filter(os.path.isfile, candidates), ""):
-        raise not_executable(found)
+    for candidate in candidates:
+        if os.path.isfile(candidate):
+            raise not_executable(candidate)
     raise DriverError(f"command not found: looked for an executable {command!r} in {', '.join(places)}")
 
 

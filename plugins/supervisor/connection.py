@@ -89,7 +89,7 @@ class Connection:
         self._flush()
 
     def _flush(self) -> None:
-        had = len(self._queue)
+        had_queued = bool(self._queue)
         while self._queue:
             try:
                 self._sock.send(self._queue[0])
@@ -100,7 +100,7 @@ class Connection:
                 self.close()
                 return
             del self._queue[0]
-        if had and self.is_open:
+        if had_queued and self.is_open:
             self._loop.watch_read(self._sock.fileno(), self._on_ready)
 
     def close(self) -> None:

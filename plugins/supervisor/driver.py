@@ -92,29 +92,33 @@ class SupervisedDriver(Driver):
         """The current resource usage."""
         known = self.known(task_id)
         info = known.info
-        found = await asyncio.to_thread(
+        stats = await asyncio.to_thread(
             known.meter.look,
             known.state.get("cgroup"),
             info.pid,
             self.supervisor.marker_of(task_id),
             info.start,
         )
-        if found is None:
+        if stats is None:
             raise TaskNotFound(f"task {task_id!r} does not run any more")
-        return found
+        return stats
 
     async def sample(self, task_ids: Sequence[str]) -> dict[str, TaskStats]:
-        """From the cgroups, and from one pass over /proc for the tasks that have none."""
+        """The usage of tasks: from their cgroups, and from one pass over /proc for those that have none."""
         tasks = {id_: self.tasks[id_] for id_ in task_ids if id_ in self.tasks}
 
         def read() -> dict[str, TaskStats]:
-            found = {
-                id_: stats for id_, each in tasks.items() if each.sampler and (stats := each.sampler.read())
-            }
-            others = {
-                self.supervisor.marker_of(id_): each.info for id_, each in tasks.items() if id_ not in found
-            }
-            return found | sample_processes(others) if others else found
+            samples = {}
+            others = {}
+            for id_, task in tasks.items():
+                stats = task.sampler.read() if task.sampler else None
+                if stats:
+                    samples[id_] = stats
+                else:
+                    others[self.supervisor.marker_of(id_)] = task.info
+            if others:
+                samples |= sample_processes(others)
+            return samples
 
         return await asyncio.to_thread(read)
 

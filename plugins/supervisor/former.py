@@ -59,12 +59,14 @@ def _interrupt(former: list[Stat]) -> None:
     parents = {stat.pid for stat in former}
     mains = [stat for stat in _below(former) if stat.ppid in parents]
     _signal(mains, signal.SIGINT)
-    pids, until_s = {stat.pid for stat in mains}, time.monotonic() + _GRACE_S
+    pids = {stat.pid for stat in mains}
+    until_s = time.monotonic() + _GRACE_S
     while any(stat.pid in pids for stat in _below(former)) and time.monotonic() < until_s:
         time.sleep(_PAUSE_S)
 
 
 def _is_former(pid: int, base: str) -> bool:
+    """Whether the process is a supervisor for this path, but has no file of the present directory open."""
     try:
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             words = file.read().split(b"\0")
@@ -77,20 +79,21 @@ def _is_former(pid: int, base: str) -> bool:
     except OSError:
         return False  # it has just ended, or belongs to another user
     ours = [os.stat(base), *(os.stat(os.path.join(base, name)) for name in os.listdir(base))]
-    return not {(info.st_dev, info.st_ino) for info in opened} & {(info.st_dev, info.st_ino) for info in ours}
+    our_files = {(info.st_dev, info.st_ino) for info in ours}
+    return our_files.isdisjoint((info.st_dev, info.st_ino) for info in opened)
 
 
 def _below(roots: list[Stat]) -> list[Stat]:
     """All living descendants of these processes."""
     stats = all_stats()
-    found = {root.pid for root in roots}
+    pids = {root.pid for root in roots}
     grew = True
     while grew:
-        more = {stat.pid for stat in stats if stat.ppid in found} - found
-        found |= more
+        more = {stat.pid for stat in stats if stat.ppid in pids} - pids
+        pids |= more
         grew = bool(more)
-    found -= {root.pid for root in roots}
-    return [stat for stat in stats if stat.pid in found and stat.state not in "ZX"]
+    pids -= {root.pid for root in roots}
+    return [stat for stat in stats if stat.pid in pids and stat.state not in "ZX"]
 
 
 def _signal(stats: list[Stat], number: int) -> None:

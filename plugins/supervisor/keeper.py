@@ -150,6 +150,7 @@ class Keeper:
         self.ready.set()
 
     async def _greet(self, link: Link) -> None:
+        """Report the exits that were collected, replace an older supervisor, and watch its tasks and their pipes."""
         reports = list(self._reaper.collected.values())
         hello = await self.ask(
             link, "hello", CONNECT_S, version=protocol.VERSION, exited=reports, files=openfiles.GIVEN
@@ -220,7 +221,7 @@ class Keeper:
                     break
                 except (DriverError, Failure, LinkLost, TimeoutError) as error:
                     self.problem = str(error) or "it did not respond in time"
-                    delay_s = min(5.0, delay_s * 2 or 0.2)
+                    delay_s = min(5.0, delay_s * 2) if delay_s else 0.2
                     self.logger.error(
                         "supervisor of %s: %s; next try in %.1f s", self.directory, error, delay_s
                     )
@@ -255,11 +256,13 @@ class Keeper:
         return False
 
     async def _end_if_idle(self, link: Link) -> bool:
+        """Shut down a supervisor that has no tasks and has had no request for a while. Returns whether it did."""
         if time.monotonic() - self._used_s < IDLE_S:
             return False
         asked_s = self._used_s = time.monotonic()
         page = await self.ask(link, "list", WATCH_ANSWER_S, after="")
-        if page["tasks"] or self._used_s != asked_s:
+        was_used_meanwhile = self._used_s != asked_s
+        if page["tasks"] or was_used_meanwhile:
             return False
         # from here on, requests wait for the next supervisor
         self.ready.clear()
@@ -290,7 +293,8 @@ class Keeper:
         hint = f"; see {self.directory / protocol.LOG_NAME}"
         state = ""
         if pid and _state_of(pid) == "T":
-            state, hint = " is stopped and", f"; resume it with `kill -CONT {pid}`"
+            state = " is stopped and"
+            hint = f"; resume it with `kill -CONT {pid}`"
         detail = f" ({why})" if why else ""
         return SupervisorUnavailable(
             f"the supervisor of {self.directory} (pid {pid}){state} {what} within {seconds:g} s{detail}{hint}"
@@ -378,12 +382,12 @@ class Keeper:
 
 async def list_tasks(ask: Callable[[str], Awaitable[dict[str, Any]]]) -> list[TaskInfo]:
     """Collect all pages of `list`; `ask` gets the id after which a page starts."""
-    found: list[TaskInfo] = []
+    tasks: list[TaskInfo] = []
     while True:
-        page = await ask(found[-1].id if found else "")
-        found += msgspec.convert(page["tasks"], list[TaskInfo])
+        page = await ask(tasks[-1].id if tasks else "")
+        tasks += msgspec.convert(page["tasks"], list[TaskInfo])
         if not page["more"]:
-            return found
+            return tasks
 
 
 def _state_of(pid: int) -> str:

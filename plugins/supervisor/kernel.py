@@ -38,7 +38,14 @@ def read_stat(pid: int) -> Stat | None:
         return None
     # the command name may contain spaces and brackets, so split after the last bracket
     rest = text[text.rindex(b")") + 2 :].split()
-    return Stat(pid, rest[0].decode(), int(rest[1]), int(rest[2]), int(rest[3]), int(rest[19]))
+    return Stat(
+        pid,
+        state=rest[0].decode(),
+        ppid=int(rest[1]),
+        pgrp=int(rest[2]),
+        session=int(rest[3]),
+        start=int(rest[19]),
+    )
 
 
 def all_stats() -> list[Stat]:

@@ -126,6 +126,7 @@ class Killer:
         self._delay_s = min(_LAST_DELAY_S, self._delay_s * 2)
 
     def _round(self) -> bool:
+        """Kill the processes that are left. Returns True if there were none."""
         if self._layout is not None:
             return group.kill(self._layout)
         pid, start = self._main

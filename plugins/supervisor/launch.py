@@ -52,10 +52,11 @@ def connect(directory: Path) -> socket.socket:
 def kill_if_witnessed(pid: int) -> bool:
     """Kill a supervisor, so that a new one adopts its tasks. False: it stays, because it has no witness."""
     stat = read_stat(pid)
+    if stat is None:
+        return False
     try:
-        if stat is None or b"plugins.supervisor" not in Path(f"/proc/{stat.ppid}/cmdline").read_bytes().split(
-            b"\0"
-        ):
+        parent_command = Path(f"/proc/{stat.ppid}/cmdline").read_bytes().split(b"\0")
+        if b"plugins.supervisor" not in parent_command:
             return False
         os.kill(pid, signal.SIGKILL)
     except OSError:

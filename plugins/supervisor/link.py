@@ -56,7 +56,8 @@ class Link:
 
     async def _ping(self) -> None:
         with suppress(LinkLost, Failure):
-            await self.request("hello")[1]
+            _, answer = self.request("hello")
+            await answer
 
     def request(
         self, op: str, fds: list[int] | None = None, **fields: Any

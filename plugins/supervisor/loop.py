@@ -57,7 +57,8 @@ class Loop:
         self._timers: list[tuple[float, int, Timer]] = []
         self._count = 0
         #: the defect that was logged last, and when.
-        self._logged = "", 0.0
+        self._logged_defect = ""
+        self._logged_s = 0.0
         self._running = True
         self._signals: dict[int, Callable[[], None]] = {}
         self._wake_read, self._wake_write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -119,32 +120,44 @@ class Loop:
         while self._running:
             for key, _ in self._selector.select(self._timeout_s()):
                 # an earlier callback of this turn may have closed this descriptor
-                if self._selector.get_map().get(key.fd) == key and not self._guard(key.data):
+                if self._selector.get_map().get(key.fd) != key:
+                    continue
+                if not self._guard(key.data):
                     time.sleep(_DEFECT_PAUSE_S)  # the descriptor may stay readable, and the loop would spin
-            now_s = time.monotonic()
-            while self._timers and self._timers[0][0] <= now_s:
-                timer = heapq.heappop(self._timers)[2]
-                if timer.callback is not None:
-                    callback, timer.callback = timer.callback, None
-                    self.insist(callback)
+            self._run_due_timers()
+
+    def _run_due_timers(self) -> None:
+        now_s = time.monotonic()
+        while self._timers:
+            due_s, _, timer = self._timers[0]
+            if due_s > now_s:
+                return
+            heapq.heappop(self._timers)
+            if timer.callback is not None:
+                callback, timer.callback = timer.callback, None
+                self.insist(callback)
 
     def _timeout_s(self) -> float | None:
-        while self._timers and self._timers[0][2].callback is None:
+        """The time until the next timer; None if there is none. Cancelled ones are dropped on the way."""
+        while self._timers:
+            due_s, _, timer = self._timers[0]
+            if timer.callback is not None:
+                return max(0.0, due_s - time.monotonic())
             heapq.heappop(self._timers)
-        if not self._timers:
-            return None
-        return max(0.0, self._timers[0][0] - time.monotonic())
+        return None
 
     def _guard(self, callback: Callable[[], None]) -> bool:
-        """Returns False if the callback has raised."""
+        """Call the callback. If it raises, log the defect and return False."""
         try:
             callback()
         except Exception as error:
             import traceback  # imported only after an error, because it costs a megabyte
 
-            text, now_s = f"defect in {callback!r}: {error!r}", time.monotonic()
-            if text != self._logged[0] or now_s - self._logged[1] > _DEFECT_QUIET_S:
-                self._logged = text, now_s
+            text = f"defect in {callback!r}: {error!r}"
+            now_s = time.monotonic()
+            if text != self._logged_defect or now_s - self._logged_s > _DEFECT_QUIET_S:
+                self._logged_defect = text
+                self._logged_s = now_s
                 log(f"{text}\n{traceback.format_exc()}")
             return False
         return True

@@ -135,7 +135,10 @@ class Pump:
             self._sink.close()
             self._sink = NullFile()
         is_late = time.monotonic() - self._failing_s >= PATIENCE_S
-        self._pause(_DROP_S if is_late and self._drop_oldest() else RETRY_S)
+        if is_late and self._drop_oldest():
+            self._pause(_DROP_S)
+        else:
+            self._pause(RETRY_S)
 
     def _drop_oldest(self) -> bool:
         """Make room in a pipe that is at least half full. True if it was."""
@@ -152,7 +155,7 @@ class Pump:
             self._dropped += len(os.read(self.fd, unread))
 
     def _note_dropped(self) -> None:
-        """Raises: OSError."""
+        """Write to the log how many bytes were dropped, if any. Raises: OSError."""
         if self._dropped and isinstance(self._sink, RotatingFile):
             self._sink.write(
                 b"\n[encamp: %d bytes were dropped while this log could not be written]\n" % self._dropped

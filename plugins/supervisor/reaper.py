@@ -42,6 +42,7 @@ class Reaper:
         self._loop = asyncio.get_running_loop()
         self._cgroup_parent = cgroup_parent
         self._on_exit = on_exit
+        #: pidfd -> (task id, pid, start time).
         self._watched: dict[int, tuple[str, int, int]] = {}
         #: pid of an adopted task's main process -> monotonic time until which its other processes are reaped; inf: it
         #: runs.
@@ -58,7 +59,7 @@ class Reaper:
         stat = read_stat(pid)
         if stat is None or stat.start != start or stat.ppid != os.getpid():
             return
-        if any(entry == (task_id, pid, start) for entry in self._watched.values()):
+        if (task_id, pid, start) in self._watched.values():
             return
         pidfd = open_process(pid, start)
         if pidfd is None:
@@ -73,21 +74,18 @@ class Reaper:
             result = os.waitid(syscalls.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
         except ChildProcessError:
             result = None
-        if result is None:
-            status = None
-        else:
-            status = {"code": result.si_code, "status": result.si_status}
         task_id, pid, start = self._drop(pidfd)
-        if status is not None:
+        if result is not None:
+            status = {"code": result.si_code, "status": result.si_status}
             self.collected[task_id] = {"id": task_id, "pid": pid, "start": start, **status}
             self._on_exit()
 
     def _drop(self, pidfd: int) -> tuple[str, int, int]:
         self._loop.remove_reader(pidfd)
         os.close(pidfd)
-        entry = self._watched.pop(pidfd)
-        self._until_s[entry[1]] = time.monotonic() + _FOLLOW_S
-        return entry
+        task_id, pid, start = self._watched.pop(pidfd)
+        self._until_s[pid] = time.monotonic() + _FOLLOW_S
+        return task_id, pid, start
 
     def sweep(self) -> None:
         """Reap dead followers of adopted tasks; call it every second. Cost: reads /proc for this process's children.
@@ -124,7 +122,8 @@ class Reaper:
                 _reap(pid)
             else:
                 stale[pid, stat.start] = seen
-        self._followers, self._stale = living, stale
+        self._followers = living
+        self._stale = stale
 
     def _is_in_cgroup(self, pid: int) -> bool:
         try:
@@ -140,13 +139,13 @@ class Reaper:
 
 def _children() -> list[int]:
     """Return the pids of this process's children, from all of its threads."""
-    found: list[int] = []
+    pids: list[int] = []
     for thread in os.listdir("/proc/self/task"):
         try:
-            found += [int(word) for word in Path(f"/proc/self/task/{thread}/children").read_text().split()]
+            pids += [int(word) for word in Path(f"/proc/self/task/{thread}/children").read_text().split()]
         except OSError:
             continue
-    return found
+    return pids
 
 
 def _reap(pid: int) -> None:

@@ -107,7 +107,7 @@ class Records:
 
         A directory without a complete record belongs to a start that was never carried out.
         """
-        found = []
+        records = []
         for key in sorted(os.listdir(self.root)):
             try:
                 with open(os.path.join(self.path(key), "task.json"), encoding="utf-8") as file:
@@ -115,8 +115,8 @@ class Records:
             except (OSError, ValueError):
                 continue
             if isinstance(record, dict) and record.get("key") == key:
-                found.append(self._with_environment(record))
-        return found
+                records.append(self._with_environment(record))
+        return records
 
     def remove(self, key: str) -> None:
         """Remove a task's directory, including its FIFOs."""

@@ -52,6 +52,17 @@ class Refused(Exception):
         self.kind = kind
 
 
+class _Waiter:
+    """A request that is answered when its task has started, has exited or was deleted."""
+
+    __slots__ = ("connection", "number", "operation")
+
+    def __init__(self, operation: str, connection: Connection, number: int) -> None:
+        self.operation = operation
+        self.connection = connection
+        self.number = number
+
+
 class Supervisor:
     """All tasks and connections, on one event loop."""
 
@@ -64,9 +75,8 @@ class Supervisor:
         self._listener = listener
         self._on_upgrade = on_upgrade
         self._connections: list[Connection] = []
-        #: task id -> [(operation, connection, request number)] to answer when the task has started, exited or was
-        #: deleted.
-        self._waiting: dict[str, list[tuple[str, Connection, int]]] = {}
+        #: by task id.
+        self._waiting: dict[str, list[_Waiter]] = {}
         self._greeted = False
         self._stopping = False
         self._sweep: Timer | None = None
@@ -128,7 +138,10 @@ class Supervisor:
         self._stop_if_unused(_TERM_S)
 
     def _stop_if_unused(self, seconds_left: int) -> None:
-        """At a shutdown, the tasks have had the signal too, and the machine waits for this process."""
+        """Stop if all tasks end within this time.
+
+        At a shutdown, the tasks have had the signal too, and the machine waits for this process.
+        """
         if all(task.is_over for task in self.tasks.values()):
             self.loop.stop()
         elif seconds_left:
@@ -145,7 +158,8 @@ class Supervisor:
             # the dead child may be the process whose pid a launcher is about to write
             self._on_child()
             return
-        known = {task.main[0] for task in self.tasks.values() if task.pidfd >= 0}
+        mains = (task.main for task in self.tasks.values() if task.pidfd >= 0)
+        known = {pid for pid, _ in mains}
         known.update(session.pid for conn in self._connections for session in conn.sessions.values())
         for pid in _children():
             stat = read_stat(pid)
@@ -168,7 +182,7 @@ class Supervisor:
         if connection in self._connections:
             self._connections.remove(connection)
         for waiters in self._waiting.values():
-            waiters[:] = [waiter for waiter in waiters if waiter[1] is not connection]
+            waiters[:] = [waiter for waiter in waiters if waiter.connection is not connection]
         # the closed client may have been the one that should report the status of a lost task
         self._settle_lost()
 
@@ -228,6 +242,7 @@ class Supervisor:
             connection.close()
 
     def _settle_lost(self) -> None:
+        """Ask the clients that have inherited lost tasks to reap them."""
         if self._greeted:
             pids = {connection.pid for connection in self._connections if connection.greeted}
             for task in list(self.tasks.values()):
@@ -237,7 +252,8 @@ class Supervisor:
                         connection.send({"event": "reap", **task.info()})
 
     def _list(self, connection: Connection, message: Message, fds: list[int]) -> Message:
-        after, only = str(message.get("after", "")), str(message.get("only", ""))
+        after = str(message.get("after", ""))
+        only = str(message.get("only", ""))
         wanted = self.tasks.keys() & {only} if only else self.tasks.keys()
         ids = sorted(task_id for task_id in wanted if task_id > after)
         page = ids[: protocol.LIST_PAGE_COUNT]
@@ -253,7 +269,7 @@ class Supervisor:
         task = self.tasks.get(task_id)
         if task is not None and task.error is None and task.state not in ("starting", "launching"):
             return {**task.info(), "existing": True}
-        self._waiting.setdefault(task_id, []).append(("start", connection, message["n"]))
+        self._waiting.setdefault(task_id, []).append(_Waiter("start", connection, message["n"]))
         if task is None:
             # the output of an earlier attempt belongs before that of this one
             self.backlog.flush()
@@ -276,7 +292,7 @@ class Supervisor:
         task = self._task(message)
         if task.is_over:
             return task.info()
-        self._waiting.setdefault(task.id, []).append(("wait", connection, message["n"]))
+        self._waiting.setdefault(task.id, []).append(_Waiter("wait", connection, message["n"]))
         return None
 
     def _destroy(self, connection: Connection, message: Message, fds: list[int]) -> Message | None:
@@ -286,14 +302,14 @@ class Supervisor:
         if task.is_over:
             self._forget(task)
             return {}
-        self._waiting.setdefault(task.id, []).append(("destroy", connection, message["n"]))
+        self._waiting.setdefault(task.id, []).append(_Waiter("destroy", connection, message["n"]))
         task.kill()
         return None
 
     def _forget(self, task: Task) -> None:
         task.dispose()
         self._drop(task)
-        self._answer(task, ("wait", "destroy"), lambda waiter: {"n": waiter, "ok": task.info()})
+        self._answer(task, ("wait", "destroy"), lambda number: {"n": number, "ok": task.info()})
 
     def _drop(self, task: Task) -> None:
         """Forget a deleted task; after the last one, also remove the parent cgroups."""
@@ -304,16 +320,20 @@ class Supervisor:
             group.remove_parents(task.layout)
 
     def _run(self, connection: Connection, message: Message, fds: list[int]) -> Message | None:
-        task, spec, number = self._task(message), dict(message["spec"]), message["n"]
+        task = self._task(message)
+        spec = dict(message["spec"])
+        number = message["n"]
         if task.state != "running":
             raise Refused("not-found", f"task {task.id!r} does not run, so no command can run beside it")
         if len(fds) != 3:
             raise ValueError("three descriptors are needed")
         for name in ("uid", "gid", "groups", "join", "cwd", "network"):
             spec.setdefault(name, task.spec.get(name))
-        spec["env"] = (
-            {**task.spec["env"], **spec.get("env", {})} if spec.pop("inherit", True) else spec["env"]
-        )
+        if spec.pop("inherit", True):
+            env = {**task.spec["env"], **spec.get("env", {})}
+        else:
+            env = spec["env"]
+        spec["env"] = env
 
         def on_end(status: Message | None, error: StartError | None) -> None:
             connection.sessions.pop(number, None)
@@ -325,7 +345,7 @@ class Supervisor:
                 connection.send({"n": number, "ok": {"exit": status}})
 
         taken = list(fds)
-        fds.clear()
+        fds.clear()  # the session closes them, so `_on_request` must not
         connection.sessions[number] = Session(self.loop, spec, taken, on_end)
         return None
 
@@ -373,7 +393,7 @@ class Supervisor:
 
     def _on_change(self, task: Task, what: str) -> None:
         if what == "started":
-            if any(waiter[0] == "destroy" for waiter in self._waiting.get(task.id, ())):
+            if self._is_being_destroyed(task):
                 task.kill()
             self._answer(
                 task, ("start",), lambda number: {"n": number, "ok": {**task.info(), "existing": False}}
@@ -390,20 +410,24 @@ class Supervisor:
             self._settle_lost()
         elif what == "exited":
             self._answer(task, ("start", "wait"), lambda number: {"n": number, "ok": task.info()})
-            if any(waiter[0] == "destroy" for waiter in self._waiting.get(task.id, ())):
+            if self._is_being_destroyed(task):
                 self._forget(task)
         elif what == "drained":
             for connection in self._connections:
                 connection.send({"event": "drained", "id": task.id})
 
+    def _is_being_destroyed(self, task: Task) -> bool:
+        return any(waiter.operation == "destroy" for waiter in self._waiting.get(task.id, ()))
+
     def _answer(self, task: Task, operations: tuple[str, ...], make: Callable[[int], Message]) -> None:
+        """Answer the waiting requests of these operations. `make` gets the number of a request."""
         waiters = self._waiting.pop(task.id, [])
-        rest = [waiter for waiter in waiters if waiter[0] not in operations]
+        rest = [waiter for waiter in waiters if waiter.operation not in operations]
         if rest:
             self._waiting[task.id] = rest
-        for operation, connection, number in waiters:
-            if operation in operations:
-                connection.send(make(number))
+        for waiter in waiters:
+            if waiter.operation in operations:
+                waiter.connection.send(make(waiter.number))
 
 
 def _children() -> list[int]:

@@ -92,8 +92,9 @@ class Session:
                 pid = int(file.read() or 0)
         except (OSError, ValueError):
             # the file is not written yet, or the driver has removed it already. The process is the runtime's child
-            for child in [each for each in all_stats() if each.ppid == self.pid]:
-                kill_members(child.pid, child.start)
+            for child in all_stats():
+                if child.ppid == self.pid:
+                    kill_members(child.pid, child.start)
             return
         stat = read_stat(pid)
         # the runtime wrote the file after this command was started, so an older process is a different one

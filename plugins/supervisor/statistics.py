@@ -63,29 +63,30 @@ def sample_processes(tasks: Mapping[str, TaskInfo]) -> dict[str, TaskStats]:
             continue
         owner = owners.get(stat.pid) or owners.get(stat.ppid) or owners.get(stat.session)
         if not owner:
-            owner = next(
-                filter(None, map(marked.get, read_file(f"/proc/{stat.pid}/environ").split(b"\0"))), None
-            )
+            environment = read_file(f"/proc/{stat.pid}/environ").split(b"\0")
+            owner = next((marked[variable] for variable in environment if variable in marked), None)
         if owner:
             owners[stat.pid] = owner
             members.setdefault(owner, []).append(stat.pid)
-    found = {}
+    samples = {}
     for task_id, pids in members.items():
         usage = _of_processes(pids)
         peak_kib = sum(value_of(read_file(f"/proc/{pid}/status"), b"VmHWM:") for pid in pids)
-        found[task_id] = TaskStats(
+        samples[task_id] = TaskStats(
             timestamp_ns=0,
             cpu_total_ns=usage.cpu_ns,
             memory_rss_bytes=usage.memory_rss_bytes,
             memory_max_usage_bytes=peak_kib << 10,
         )
-    return found
+    return samples
 
 
 def _of_processes(pids: Sequence[int]) -> Usage:
     usage = Usage()
     for pid in pids:
-        if not (words := read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()):
+        # the fields after the command's name
+        words = read_file(f"/proc/{pid}/stat").rpartition(b")")[2].split()
+        if not words:
             continue
         # utime and stime, and cutime and cstime of reaped children
         usage.cpu_ns += sum(int(word) for word in words[11:15]) * 1_000_000_000 // _TICKS

@@ -50,9 +50,9 @@ async def run_command(
             pending: list[asyncio.Future[Any]] = [command, *(task for task in outputs if not task.done())]
             await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
             for task in outputs:
-                if task.done() and task.exception() is not None:
+                if task.done() and (error := task.exception()) is not None:
                     # the caller has closed the connection, so the output has no reader any more
-                    raise task.exception() or ConnectionError
+                    raise error
         result = command.result()
         waiting = [task for task in outputs if not task.done()]
         if waiting:
@@ -121,6 +121,7 @@ class _Terminal(_Session):
 
 
 async def _until(add: Callable[..., Any], remove: Callable[[int], Any], fd: int) -> None:
+    """Wait until a descriptor is ready. `add` and `remove`: the loop's methods for readers, or for writers."""
     ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     def wake() -> None:

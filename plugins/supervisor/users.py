@@ -28,11 +28,15 @@ def find_account(user: str) -> Account:
     name, _, group = user.partition(":")
     try:
         entry = pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
-        uid, gid, home, name = entry.pw_uid, entry.pw_gid, entry.pw_dir, entry.pw_name
+        uid, gid = entry.pw_uid, entry.pw_gid
+        home = entry.pw_dir
+        name = entry.pw_name
     except (KeyError, OverflowError):
         if not name.isdecimal() or int(name) >= 2**32 - 1:
             raise DriverError(f"user {name!r} does not exist on this node") from None
-        uid, gid, home, name = int(name), int(name), "/", ""
+        uid = gid = int(name)
+        home = "/"
+        name = ""
     if group:
         try:
             gid = int(group) if group.isdecimal() else grp.getgrnam(group).gr_gid
@@ -46,16 +50,19 @@ def find_account(user: str) -> Account:
 
 def parse_ranges(text: str) -> list[range]:
     """Parse `0,10-20` into ranges of ids. Raises: ValueError with a message for the operator."""
-    found: list[range] = []
-    for part in filter(None, (piece.strip() for piece in text.split(","))):
+    ranges: list[range] = []
+    for piece in text.split(","):
+        part = piece.strip()
+        if not part:
+            continue
         low, dash, high = part.partition("-")
         if not low.isdecimal() or (dash and not high.isdecimal()):
             raise ValueError(f"{part!r} is neither an id nor a range such as 10-20")
         first, last = int(low), int(high or low)
         if last < first:
             raise ValueError(f"range {part!r} ends before it begins")
-        found.append(range(first, last + 1))
-    return found
+        ranges.append(range(first, last + 1))
+    return ranges
 
 
 def check_allowed(driver: str, account: Account, denied_uids: str, denied_gids: str) -> None:
