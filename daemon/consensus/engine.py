@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -41,6 +41,16 @@ COMPLAIN_S = 30.0
 QUIET_TICKS = 5
 #: between two writes of the commit index, each of which costs a sync.
 _STORE_COMMIT_S = 0.5
+
+
+class _Leadership(NamedTuple):
+    """What the core knows about who leads, and among which members."""
+
+    role: Role
+    leader: str
+    config_index: int
+    successor: str
+    term: int
 
 
 class Engine:
@@ -97,8 +107,8 @@ class Engine:
         self._scope = Scope("log engine", on_failure=self._task_failed)
         self._loop = asyncio.get_running_loop()
         self._is_due = False
-        #: role, leader, index of the members, successor and term at the end of the last step.
-        self._seen: tuple[Role, str, int, str, int] = (Role.FOLLOWER, "", -1, "", 0)
+        #: at the end of the last step.
+        self._seen = _Leadership(Role.FOLLOWER, leader="", config_index=-1, successor="", term=0)
         #: applied entries that are still in memory: (index, bytes), oldest first, and the sum of their bytes.
         self._kept: list[tuple[int, int]] = []
         self._kept_bytes = 0
@@ -255,16 +265,18 @@ class Engine:
         self.applier.install(staged)
 
     def _note_changes(self) -> None:
+        """React to a new role, leader, term or membership, and notify those who wait for one."""
         core = self.core
-        seen = (core.role, core.leader, core.config.index, core.successor, core.term)
-        if seen == self._seen:
+        # a plain tuple, because this runs in every step
+        current = (core.role, core.leader, core.config.index, core.successor, core.term)
+        if current == self._seen:
             return
-        if self._transport is not None and core.config.index != self._seen[2]:
+        if self._transport is not None and core.config.index != self._seen.config_index:
             self._transport.follow(core.config.members)
-        if core.term != self._seen[4]:
+        if core.term != self._seen.term:
             # a new term is a new leadership, even if this server has been elected again since the last step
             self.is_leading = False
-        self._seen = seen
+        self._seen = _Leadership(*current)
         if core.role is not Role.LEADER:
             if self.applier.in_flight:
                 # the next leader decides about these proposals; without a new leader, their outcome stays unknown
@@ -288,8 +300,8 @@ class Engine:
 
     def on_written(self, batch: Sequence[Ready]) -> None:
         """Handle durable writes: send the messages that had to wait for them."""
-        is_news = any(ready.to_persist for ready in batch)
-        if self.full is not None and is_news:
+        needs_step = any(ready.to_persist for ready in batch)
+        if self.full is not None and needs_step:
             _log.warning("the log %s accepts writes again", self._where)
             self.full = None
         for ready in batch:
@@ -301,17 +313,16 @@ class Engine:
         if self.is_alone and self.core.role is not Role.LEADER:
             self.core.campaign()
             # after a write has found the disk full, the core does not stand for a while
-            is_news = is_news or self.core.role is not Role.FOLLOWER
-        if is_news:
+            needs_step = needs_step or self.core.role is not Role.FOLLOWER
+        if needs_step:
             # without this condition, an idle server would schedule steps for ever
             self.kick()
 
     def on_full(self, first_index: int, error: StoreFull) -> None:
         """Refuse writes until there is space on the disk. Another server leads meanwhile, if possible."""
         if self.full is None:
-            refused = (
-                "writes" if self.is_leading or not self.is_alone else "this server cannot lead, so requests"
-            )
+            is_leaderless = self.is_alone and not self.is_leading
+            refused = "this server cannot lead, so requests" if is_leaderless else "writes"
             _log.error("%s; %s are refused until there is space", error, refused)
             self.changed.notify()
         self.full = error
@@ -354,21 +365,25 @@ class Engine:
     def _trim(self) -> None:
         """Remove applied entries from memory. Keeps those that another server may need; a single server keeps none."""
         options = self._options
-        most = 0 if self.is_alone else options.trailing_entries
-        budget = 0 if self.is_alone else options.trailing_bytes
-        if len(self._kept) < most + options.trim_entries and self._kept_bytes <= budget + options.trim_bytes:
+        entries_max = 0 if self.is_alone else options.trailing_entries
+        bytes_max = 0 if self.is_alone else options.trailing_bytes
+        if (
+            len(self._kept) < entries_max + options.trim_entries
+            and self._kept_bytes <= bytes_max + options.trim_bytes
+        ):
             return
         pinned = min(self.pins.values(), default=1 << 62)
         count = 0
-        while (
-            count < len(self._kept)
-            and self._kept[count][0] <= pinned
-            and (len(self._kept) - count > most or self._kept_bytes > budget)
-        ):
-            self._kept_bytes -= self._kept[count][1]
+        last_index = 0
+        for index, size in self._kept:
+            is_within_limits = len(self._kept) - count <= entries_max and self._kept_bytes <= bytes_max
+            if index > pinned or is_within_limits:
+                break
+            self._kept_bytes -= size
+            last_index = index
             count += 1
         if count:
-            self.core.compact(self._kept[count - 1][0])
+            self.core.compact(last_index)
             del self._kept[:count]
 
     def _task_failed(self, task: str, error: BaseException) -> None:
@@ -378,14 +393,13 @@ class Engine:
         """Stop all writes. Waiting proposers learn that the outcome is unknown. Reads continue to work."""
         if self.fault is not None:
             return
-        self.fault = (
-            error
-            if isinstance(error, EncampError)
-            else InvariantBroken(
+        if isinstance(error, EncampError):
+            self.fault = error
+        else:
+            self.fault = InvariantBroken(
                 f"the log failed at entry {self.applier.state.log_index}: {type(error).__name__}: {error}; "
                 "restart this server"
             )
-        )
         _log.error("the log is closed for writes: %s", self.fault, exc_info=error)
         self.core.disk_failed(str(self.fault))
         self._send(self.core.take().messages_before_sync)

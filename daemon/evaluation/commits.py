@@ -44,6 +44,8 @@ from daemon.state.commands import Command, EvalsUpsert, PlansApply, plan_apply
 log = logging.getLogger("encamp.evaluation")
 
 Propose = Callable[[Command], "asyncio.Future[Changes]"]
+#: in `Commits._tickets`, for a plan that has reserved nothing.
+_NO_TICKET = ("", False)
 
 
 class Commits:
@@ -92,9 +94,10 @@ class Commits:
 
     def submit_all(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
         """Submit all plans of one message. The outcomes of those that change nothing share one log entry."""
-        self._submit_plans([each for each in answers if not each[1].plan.empty])
-        if empty := [each for each in answers if each[1].plan.empty]:
-            outcomes = tuple(chain.from_iterable(self._accept(*each) for each in empty))
+        self._submit_plans([(flight, attempt) for flight, attempt in answers if not attempt.plan.empty])
+        empty = [(flight, attempt) for flight, attempt in answers if attempt.plan.empty]
+        if empty:
+            outcomes = tuple(chain.from_iterable(self._accept(flight, attempt) for flight, attempt in empty))
             command = EvalsUpsert(time_ns=self._now_ns(), evaluations=outcomes)
             self._send(command, [flight for flight, _ in empty], [attempt.plan for _, attempt in empty])
 
@@ -107,9 +110,12 @@ class Commits:
         return attempt.evaluation, *attempt.new_evals
 
     def _submit_plans(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
-        """In their order, and in a single log entry if they fit together."""
+        """Submit plans in their order, and in a single log entry if they fit together."""
         plans = [attempt.plan for _, attempt in answers]
-        held = fit_together(self._tracker, plans) if answers and not self._reserved("", "") else None
+        held = None
+        # while room is reserved for any job, what fits depends on the job, so each plan is checked alone
+        if answers and not self._reserved("", ""):
+            held = fit_together(self._tracker, plans)
         if held is None:
             for flight, attempt in answers:
                 self.submit(flight, attempt)
@@ -164,8 +170,12 @@ class Commits:
         """The jobs that lose allocations to this plan by preemption."""
         jobs: dict[tuple[str, str], Job] = {}
         for stop in plan.stops:
-            alloc = self._alloc_of(stop.alloc_id) if stop.desired_status == DesiredStatus.EVICT else None
-            job = self._job_of(alloc.namespace, alloc.job_id) if alloc is not None else None
+            if stop.desired_status != DesiredStatus.EVICT:
+                continue
+            alloc = self._alloc_of(stop.alloc_id)
+            if alloc is None:
+                continue
+            job = self._job_of(alloc.namespace, alloc.job_id)
             if job is not None:
                 jobs[job.key] = job
         return jobs
@@ -176,40 +186,46 @@ class Commits:
         Its usage must never be counted twice, not even for a moment: a worker would then see a node as full.
         """
         results = _results(changes.result)
-        ticket, exact = self._tickets.pop(results[0].eval_id, ("", False)) if results else ("", False)
-        if exact and all(result.full for result in results):
+        ticket, places_only = self._tickets.pop(results[0].eval_id, _NO_TICKET) if results else _NO_TICKET
+        if places_only and all(result.full for result in results):
+            # the reservation is exactly the usage that the entry adds
             self._tracker.observe(changes, ticket)
             return
         self._tracker.release(ticket)
         self._tracker.observe(changes)
 
     def _release(self, flights: list[Flight]) -> None:
-        ticket, _ = self._tickets.pop(flights[0].evaluation.id, ("", False))
+        ticket, _ = self._tickets.pop(flights[0].evaluation.id, _NO_TICKET)
         self._tracker.release(ticket)
 
     def _committed(self, done: asyncio.Future[Changes], flights: list[Flight], plans: list[Plan]) -> None:
+        """Handle the end of a proposal: release its reservation, and settle each of its plans."""
         self.in_flight -= 1
         self._wake()
-        if done.cancelled() or (error := done.exception()) is not None:
-            if not done.cancelled():
-                named = ", ".join(flight.evaluation.id for flight in flights)
-                log.warning("the plan of evaluation %s was not committed: %s", named, error)
+        if done.cancelled():
+            self._failed(flights, plans)
+            return
+        if (error := done.exception()) is not None:
+            named = ", ".join(flight.evaluation.id for flight in flights)
+            log.warning("the plan of evaluation %s was not committed: %s", named, error)
             self._failed(flights, plans)
             return
         self._release(flights)
         if self._closed:
             return
         changes = done.result()
+        # an entry that was refused, or that has only evaluations, has one result for all
         results: Sequence[Result] = _results(changes.result) or [changes.result] * len(flights)
         for flight, plan, result in zip(flights, plans, results, strict=True):
             self._settle(flight, plan, result, dropped=bool(changes.dropped))
 
     def _settle(self, flight: Flight, plan: Plan, result: Result, *, dropped: bool) -> None:
         """Handle the outcome of one plan in the log."""
+        was_applied_in_part = isinstance(result, PlanApplied) and not result.full
         if isinstance(result, EncampError):
             log.error("the plan of evaluation %s was refused by apply: %s", flight.evaluation.id, result)
             self.nack(flight)
-        elif flight.full and not (isinstance(result, PlanApplied) and not result.full):
+        elif flight.full and not was_applied_in_part:
             self.ack(flight)
         else:
             with suppress(NotFound, Conflict):
@@ -315,8 +331,8 @@ def fit_together(tracker: FleetTracker, plans: Sequence[Plan]) -> Reservation | 
     epochs = np.fromiter(chain.from_iterable(block.node_epochs for block in blocks), dtype=np.int64)
     if len(epochs) != len(rows) or (rows < 0).any():
         return None
-    good = fleet.alive[rows] & (fleet.state[rows] == READY) & (fleet.epochs[rows] == epochs)
-    if not good.all():
+    is_usable = fleet.alive[rows] & (fleet.state[rows] == READY) & (fleet.epochs[rows] == epochs)
+    if not is_usable.all():
         return None
     ports = _free_ports(fleet, blocks, rows) if any(block.ports for block in blocks) else ()
     if ports is None:
@@ -328,16 +344,16 @@ def fit_together(tracker: FleetTracker, plans: Sequence[Plan]) -> Reservation | 
 
 def _free_ports(fleet: Fleet, blocks: Sequence[AllocBlock], rows: Ints) -> tuple[tuple[int, int], ...] | None:
     """(row, port) of every placement; None when a port is taken, or planned twice."""
-    found: list[tuple[int, int]] = []
-    own: set[tuple[int, int]] = set()
+    ports: list[tuple[int, int]] = []
+    planned: set[tuple[int, int]] = set()
     start = 0
     for block in blocks:
-        at = rows[block_positions(block) + start].tolist() if block.ports else []
+        placement_rows = rows[block_positions(block) + start].tolist() if block.ports else []
         start += len(block.nodes)
         for column, values in zip(block.ports, block_ports(block), strict=True):
-            for pair in zip(at, values.tolist(), strict=True):
-                if not column.ignore_collision and (pair in own or fleet.port_taken(*pair)):
+            for pair in zip(placement_rows, values.tolist(), strict=True):
+                if not column.ignore_collision and (pair in planned or fleet.port_taken(*pair)):
                     return None
-                own.add(pair)
-                found.append(pair)
-    return tuple(found)
+                planned.add(pair)
+                ports.append(pair)
+    return tuple(ports)

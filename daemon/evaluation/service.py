@@ -144,16 +144,19 @@ class EvaluationService:
         for old_node, node in changes.nodes:
             if node is not None and node.ready and (old_node is None or old_node.epoch != node.epoch):
                 self._capacity(node, changes.index)
-        for node in filter(None, (self._state.node(key[2]) for key in changes.keys_of("volumes"))):
-            self._capacity(node, changes.index)
+        for _, _, node_id in changes.keys_of("volumes"):
+            node = self._state.node(node_id)
+            if node is not None:
+                self._capacity(node, changes.index)
         if changes.csi_room or "settings" in changes.tables:
             for node in self._state.nodes():
                 self._capacity(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node
             held = old or alloc
-            ended = (alloc is None or alloc.client_terminal) and not (old is not None and old.client_terminal)
-            if held is not None and ended:
+            has_ended = alloc is None or alloc.client_terminal
+            has_just_ended = has_ended and (old is None or not old.client_terminal)
+            if held is not None and has_just_ended:
                 node = self._state.node(held.node_id)
                 if node is not None:
                     self._capacity(node, changes.index)
@@ -172,17 +175,17 @@ class EvaluationService:
         """The namespaces in which an allocation may have ceased to wait for its data, with its share of the quota."""
         if not len(self._state.table("quotas")):
             return set()
-        found = {namespace for _, namespace, _ in changes.keys_of("reserved_room")}
-        found.update(namespace for namespace, _ in changes.keys_of("bindings"))
+        namespaces = {namespace for _, namespace, _ in changes.keys_of("reserved_room")}
+        namespaces.update(namespace for namespace, _ in changes.keys_of("bindings"))
         for before, _ in changes.jobs:
             if before is not None and self._state.volumes.bindings(*before.key):
-                found.add(before.namespace)
+                namespaces.add(before.namespace)
         for old_alloc, _ in changes.allocs:
             if old_alloc is not None and old_alloc.is_lost_without_replacement:
-                found.add(old_alloc.namespace)
+                namespaces.add(old_alloc.namespace)
         if any(old is not None and old.lost for old, _ in changes.nodes):
-            found.update(row.namespace for row in self._state.table("bindings").values())
-        return found
+            namespaces.update(row.namespace for row in self._state.table("bindings").values())
+        return namespaces
 
     def _capacity(self, node: Node, index: int) -> None:
         """Retry the blocked evaluations that wait for this node or its class, because it has gained room."""
@@ -207,6 +210,7 @@ class EvaluationService:
                 self.broker.requeue(evaluation, token)
 
     def _observe_eval(self, before: Evaluation | None, after: Evaluation | None) -> None:
+        """Put a changed evaluation where its status belongs: run queue, broker, blocked evaluations, or none."""
         if after is None:
             if before is not None:
                 self.launches.settled(before.id)
@@ -214,19 +218,23 @@ class EvaluationService:
                 self._again_from_blocked(self.siblings.leave(before.id))
             return
         shape = shape_of(self._state, after) if after.status == EvalStatus.BLOCKED else None
-        if shape is None and (woken := self.siblings.leave(after.id)):
-            self._again_from_blocked(woken)
+        if shape is None:
+            self._again_from_blocked(self.siblings.leave(after.id))
         if after.status != EvalStatus.PENDING:
             self.launches.settled(after.id)
         if after.status == EvalStatus.PENDING:
             if not self._lines_up(after):
                 self.broker.enqueue(after, self._now_ns())
         elif after.status == EvalStatus.BLOCKED:
-            if shape is None or self.blocked.tracked(after.id) or not self.siblings.park(after, shape):
+            # a launch waits behind a blocked sibling of the same shape, and is not tracked itself
+            is_parked = False
+            if shape is not None and not self.blocked.tracked(after.id):
+                is_parked = self.siblings.park(after, shape)
+            if not is_parked:
                 self._again_from_blocked(self.blocked.block(after))
         elif after.placed or self.blocked.tracked(after.id):
-            for each in self.blocked.untrack(after.namespace, after.job_id, after.only_node):
-                self._again_from_blocked(self.siblings.leave(each.id))
+            for obsolete in self.blocked.untrack(after.namespace, after.job_id, after.only_node):
+                self._again_from_blocked(self.siblings.leave(obsolete.id))
         elif before is not None and before.status == EvalStatus.PENDING:
             self.broker.remove(after.id)
 
@@ -333,9 +341,9 @@ class EvaluationService:
             return [self._again.pop(0)]
         flights = list[Flight]()
         now_ns = self._now_ns()
-        most, budget = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
-        share = min(most, max(1, self.broker.ready_about // self.pool.size))
-        while budget > 0 and len(flights) < share:
+        batch_max, allocs_left = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
+        share = min(batch_max, max(1, self.broker.ready_about // self.pool.size))
+        while allocs_left > 0 and len(flights) < share:
             taken = self.broker.dequeue(EVAL_TYPES, now_ns, fresh_only=bool(flights))
             if taken is None:
                 break
@@ -343,14 +351,15 @@ class EvaluationService:
             flights.append(flight)
             if flight.evaluation.status == EvalStatus.BLOCKED:
                 # several workers would race for the same room
-                share = most
+                share = batch_max
             if self.broker.deliveries(flight.evaluation.id) > 1:
                 break
             job = self._state.job(flight.evaluation.namespace, flight.evaluation.job_id)
-            budget -= sum(group.count for group in job.task_groups) if job is not None else 1
+            allocs_left -= sum(group.count for group in job.task_groups) if job is not None else 1
         return flights
 
     def _input(self, flight: Flight, now_ns: int) -> EvalInput:
+        """Gather all that the scheduler needs from the state for one attempt."""
         item = limited(
             eval_input(
                 self._state,
@@ -365,13 +374,18 @@ class EvaluationService:
             flight.presumed_lost = presumed_lost(item)
         if item.job is not None and item.job.has_dependencies:
             item = replace(item, holds=holds(self._state, item.job, now_ns))
-        if item.job is not None and (job := without_repeats(self._state, item.job)) is not item.job:
-            item = replace(item, job=job)
+        if item.job is not None:
+            job = without_repeats(self._state, item.job)
+            if job is not item.job:
+                item = replace(item, job=job)
         item = with_availability(self._state, item)
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item
 
     def with_current_reasons(self, evaluation: Evaluation) -> Evaluation:
-        """A launch behind an equal one is not evaluated again, so it shows why that one does not fit."""
+        """The evaluation with the newest reasons why it cannot be placed.
+
+        A launch behind an equal one is not evaluated again, so it shows why that one does not fit.
+        """
         ahead = self._state.eval(self.siblings.ahead_of(evaluation.id))
         if ahead is None or ahead.modify_index <= evaluation.modify_index:
             return evaluation
@@ -391,7 +405,10 @@ class EvaluationService:
             if self._dry.answer(result):
                 continue
             flight = self._flights.pop(result.eval_id, None)
-            if flight is not None and (attempt := self._answer(flight, result)) is not None:
+            if flight is None:
+                continue
+            attempt = self._answer(flight, result)
+            if attempt is not None:
                 answers.append((flight, attempt))
         self.commits.submit_all(answers)
 
@@ -475,9 +492,9 @@ class DryRuns:
 
     def answer(self, result: Result) -> bool:
         """Pass a worker's answer to its caller; False when it does not belong to a dry run."""
-        item, future = self._open.get(result.eval_id, (None, None))
-        if item is None or future is None:
+        if result.eval_id not in self._open:
             return False
+        item, future = self._open[result.eval_id]
         if future.done():
             return True
         if result.resync:
@@ -494,8 +511,10 @@ class DryRuns:
     def lose(self, eval_ids: Iterable[str], why: str) -> None:
         """Fail the dry runs with these ids, because their worker has ended."""
         for id_ in eval_ids:
-            _, future = self._open.get(id_, (None, None))
-            if future is not None and not future.done():
+            if id_ not in self._open:
+                continue
+            _, future = self._open[id_]
+            if not future.done():
                 future.set_exception(Unavailable(f"the dry run was lost: {why}", retry_after_s=1))
 
     def close(self) -> None:

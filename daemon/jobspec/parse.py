@@ -39,12 +39,17 @@ class ParseResult(Struct, frozen=True):
     @property
     def region(self) -> str:
         """The region that the file names; "" when it names none, and the job gets the default."""
-        return str(self.fields.values.get("region") or "") if self.fields else ""
+        return self._given_text("region")
 
     @property
     def node_pool(self) -> str:
         """Like `region`, for the node pool, whose default depends on the namespace."""
-        return str(self.fields.values.get("node_pool") or "") if self.fields else ""
+        return self._given_text("node_pool")
+
+    def _given_text(self, key: str) -> str:
+        if not self.fields:
+            return ""
+        return str(self.fields.values.get(key) or "")
 
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
@@ -79,10 +84,10 @@ def parse_job(
     """
     from daemon.jobspec.hcl.variables import Inputs
 
-    source, found = decode_text(text, filename)
+    source, decoding_errors = decode_text(text, filename)
     given = dict(variables or {})
-    if found:
-        return ParseResult(None, tuple(found), JobSource(variables=given))
+    if decoding_errors:
+        return ParseResult(None, tuple(decoding_errors), JobSource(variables=given))
     inputs = Inputs(given, list(var_files), environment or {}, strict)
     document = read_job_document(source, inputs, json=json, hcl1=hcl1, allow_files=allow_files, root=root)
     job, fields = _job_of(document, check_config)
@@ -94,6 +99,7 @@ def parse_job(
 
 
 def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job | None, Fields | None]:
+    """Build and validate the job. The diagnostics are added to the document."""
     block = find_job(document)
     if block is None:
         return None, None
@@ -119,6 +125,7 @@ def place_problem(problem: Problem, reader: Reader) -> Diagnostic | None:
 
 
 def _is_broken(path: Path, reader: Reader) -> bool:
+    """Whether the reader has failed at this path, in a block around it, or in a block that it inherits from."""
     paths = [path[:length] for length in range(1, len(path) + 1)]
     if path and path[-1].startswith("config."):
         name = re.split(r"[.\[]", path[-1].removeprefix("config."))[0]
@@ -155,14 +162,15 @@ def _config_place(problem: Problem, reader: Reader) -> Range | None:
         return None
     place: Range | None = value.range
     at_key = "unknown key" in problem.message or "is not supported" in problem.message
-    for found in _STEP.finditer(path[-1].removeprefix("config.")):
-        name, number = found.groups()
+    for step in _STEP.finditer(path[-1].removeprefix("config.")):
+        name, number = step.groups()
         if isinstance(value.data, list) and name is not None and len(value.data) == 1:
-            value = value.data[0]
+            value = value.data[0]  # a single block needs no [0] in the path
         if name is not None and isinstance(value.data, dict) and name in value.data:
             place = value.keys.get(name, value.range)
             value = value.data[name]
-            place = place if at_key or isinstance(value.data, dict | list) else value.range
+            if not at_key and not isinstance(value.data, dict | list):
+                place = value.range
         elif number is not None and isinstance(value.data, list) and int(number) < len(value.data):
             value = value.data[int(number)]
             place = value.range

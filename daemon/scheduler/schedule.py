@@ -39,9 +39,11 @@ def schedule(input_: EvalInput, fleet: Fleet) -> Attempt:
         return generic_attempt(input_, fleet)
     if kind in (JobType.SYSTEM, JobType.SYSBATCH):
         return system_attempt(input_, fleet)
-    source = input_.evaluation
+    evaluation = input_.evaluation
     failed = msgspec.structs.replace(
-        source, status=EvalStatus.FAILED, status_description=f'no scheduler knows the job type "{kind}"'
+        evaluation, status=EvalStatus.FAILED, status_description=f'no scheduler knows the job type "{kind}"'
     )
-    plan = Plan(eval_id=source.id, namespace=source.namespace, job_id=source.job_id, job_version=0)
+    plan = Plan(
+        eval_id=evaluation.id, namespace=evaluation.namespace, job_id=evaluation.job_id, job_version=0
+    )
     return Attempt(plan=plan, evaluation=failed)

@@ -93,10 +93,11 @@ class State:
 
     def deleted_since_backup(self) -> dict[str, str]:
         """By accessor, the names of the tokens that only the backup which is being restored has."""
-        if (incoming := self._tables.incoming) is None:
+        incoming = self._tables.incoming
+        if incoming is None:
             return {}
-        gone = (each for each in incoming.tokens if each.accessor_id not in self._tables.tokens)
-        return {each.accessor_id: each.name or each.accessor_id[:8] for each in gone}
+        gone = (token for token in incoming.tokens if token.accessor_id not in self._tables.tokens)
+        return {token.accessor_id: token.name or token.accessor_id[:8] for token in gone}
 
     def apply_entry(self, index: int, data: bytes) -> Changes:
         """Apply one entry of the log as it is stored.
@@ -311,7 +312,10 @@ class State:
     def job_versions(self, namespace: str, job_id: str) -> tuple[Job, ...]:
         """All versions kept, newest first."""
         latest = self.job(namespace, job_id)
-        return (latest, *(self._tables.old_versions.get((namespace, job_id)) or ())) if latest else ()
+        if latest is None:
+            return ()
+        older = self._tables.old_versions.get((namespace, job_id)) or ()
+        return (latest, *older)
 
     def job_version(self, namespace: str, job_id: str, version: int) -> Job | None:
         versions = self.job_versions(namespace, job_id)
@@ -477,10 +481,10 @@ def decode_entry(data: bytes) -> c.Command:
 
 def _schema_of(data: bytes) -> int | None:
     try:
-        found: Any = decode(data, object)
+        entry: Any = decode(data, object)
     except InvalidInput:
         return None
-    schema = found.get("Schema") if isinstance(found, dict) else None
+    schema = entry.get("Schema") if isinstance(entry, dict) else None
     return schema if isinstance(schema, int) else None
 
 
@@ -511,17 +515,19 @@ class Variables:
 
     def below(self, prefix: str, namespace: str | None = None) -> list[SealedVariable]:
         """The variables whose paths begin with the prefix, by namespace and path; None: of all namespaces."""
-        found = (
-            each
-            for each in self._tables.variables.values()
-            if each.path.startswith(prefix) and namespace in (None, each.namespace)
+        matching = (
+            variable
+            for variable in self._tables.variables.values()
+            if variable.path.startswith(prefix) and namespace in (None, variable.namespace)
         )
-        return sorted(found, key=lambda each: each.key)
+        return sorted(matching, key=lambda variable: variable.key)
 
     def index(self, namespace: str, path: str) -> int:
         """Index of the last change of a variable. For one that does not exist, of the last change of any."""
-        found = self.get(namespace, path)
-        return found.modify_index if found is not None else self._tables.table_indexes.get("variables", 0)
+        variable = self.get(namespace, path)
+        return (
+            variable.modify_index if variable is not None else self._tables.table_indexes.get("variables", 0)
+        )
 
     @property
     def root_keys(self) -> list[RootKey]:

@@ -72,6 +72,7 @@ class Handover:
                 self._placed(alloc)
 
     def _ends(self, alloc: Allocation) -> None:
+        """Note that an ending allocation still uses its name."""
         job = self._state.job(alloc.namespace, alloc.job_id)
         if job is not None and job.type not in _EVERYWHERE:
             places = self._places.setdefault(_group(alloc), {})
@@ -86,12 +87,14 @@ class Handover:
             yield from (block.row(row) for row, number in enumerate(numbers) if number in places)
 
     def _placed(self, alloc: Allocation) -> None:
+        """Hold a new allocation, if its name is still in use on another node."""
         place = self._places.get(_group(alloc), {}).get(alloc.index)
         if place is not None and place.is_taken(alloc.node_id):
             place.waiting[alloc.id] = alloc.node_id
             self._held.setdefault(alloc.node_id, {})[alloc.id] = None
 
     def _ended(self, alloc: Allocation, index: int) -> None:
+        """Free the name of an allocation that has ended, and wake the nodes whose allocations may start now."""
         places = self._places[_group(alloc)]
         place = places.get(alloc.index)
         if place is None or place.ending.pop(alloc.id, None) is None:
