@@ -172,7 +172,6 @@ class Leader:
         self.nodes.start(grace_s)
         for controller in self._controllers:
             self._scope.spawn(controller.run(), type(controller).__name__)
-        self._scope.spawn(self.locks.run(), "locks of variables")
 
     async def close(self) -> None:
         """Stop all services. Commands that are already on their way to the log may still take effect."""

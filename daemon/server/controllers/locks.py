@@ -28,6 +28,8 @@ _RETRY_S = 5.0
 class _Lease(NamedTuple):
     lock_id: str
     end_s: float
+    #: its release was proposed, and may take effect at any moment.
+    is_expired: bool = False
 
 
 class Locks(Controller):
@@ -70,15 +72,21 @@ class Locks(Controller):
             raise NotFound(f"the variable {path!r} is not locked any more")
         if variable.lock.id != lock_id:
             raise Conflict(f"the variable {path!r} is locked by somebody else now")
+        lease = self._ends.get(variable.key)
+        if lease is not None and lease.is_expired:
+            raise NotFound(f"the lock on the variable {path!r} has expired")
         self._start(variable.key, variable.lock)
 
     async def reconcile(self) -> float | None:
         """Release the locks that have expired."""
         mono_s = self._context.clock.mono_s
-        for key, (lock_id, end_s) in list(self._ends.items()):
-            if end_s <= mono_s():
-                await self._release(key, lock_id)
-        return min((end_s - mono_s() for _, end_s in self._ends.values()), default=None)
+        for key in list(self._ends):
+            # it may have been renewed or released during the release of another lock
+            lease = self._ends.get(key)
+            if lease is not None and lease.end_s <= mono_s():
+                self._ends[key] = _Lease(lease.lock_id, mono_s() + _RETRY_S, is_expired=True)
+                await self._release(key, lease.lock_id)
+        return min((lease.end_s - mono_s() for lease in self._ends.values()), default=None)
 
     async def _release(self, key: Key, lock_id: str) -> None:
         namespace, path = key
@@ -92,9 +100,9 @@ class Locks(Controller):
         try:
             await self._context.propose(command)
         except NotFound:
-            self._ends.pop(key, None)
+            # its holder has released it meanwhile, and another may have taken it
+            self._follow(key, self._context.state.variables.get(*key))
         except EncampError as error:
             log.warning("the lock on variable %s/%s is released later: %s", namespace, path, error)
-            self._ends[key] = _Lease(lock_id, self._context.clock.mono_s() + _RETRY_S)
         else:
             log.info("the lock on variable %s/%s has expired: its holder did not renew it", namespace, path)

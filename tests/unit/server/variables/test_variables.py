@@ -15,6 +15,7 @@ from daemon.server.config import ServerConfig
 from daemon.server.controllers import locks
 from daemon.server.variables import sealing
 from daemon.server.variables.sealing import WrappingKeys
+from daemon.state.commands import VariableRelease
 from tests.support.serverkit import Kit
 
 SECRET = "correct horse battery staple"
@@ -177,11 +178,11 @@ async def test_a_lock_that_is_not_renewed_ends_after_twice_its_ttl_and_its_delay
     table = kit.server.leader.locks
     clock = kit.server.context.clock
     start = clock.mono_s()
-    ((_, end_s),) = table._ends.values()
+    ((_, end_s, _),) = table._ends.values()
     assert 20.5 <= end_s - start <= 21
     monkeypatch.setattr(clock, "mono_s", lambda: start + 20)
     await kit.call(api.VARIABLE_RENEW, api.VariableRenewRequest(path="app/db", lock_id="me"))
-    ((_, end_s),) = table._ends.values()
+    ((_, end_s, _),) = table._ends.values()
     assert end_s == pytest.approx(start + 41)
     monkeypatch.setattr(clock, "mono_s", lambda: start + 42)
     table._wakeup.notify()
@@ -189,6 +190,29 @@ async def test_a_lock_that_is_not_renewed_ends_after_twice_its_ttl_and_its_delay
         "the end", lambda: kit.server.context.state.variables.get("default", "app/db").lock is None
     )
     assert (await get(kit)).items == {"password": SECRET}
+
+
+async def test_a_renewal_during_a_slow_release_succeeds_only_if_the_lock_stays(kit, monkeypatch):
+    context = kit.server.context
+    propose = context.propose
+    releasing = asyncio.Event()
+
+    async def propose_slowly(command):
+        if isinstance(command, VariableRelease):
+            releasing.set()
+            await asyncio.sleep(1)
+        return await propose(command)
+
+    for path in ("first", "second"):
+        held = VariableLock(id="me", ttl_ns=10 * NS_PER_S, lock_delay_ns=NS_PER_S)
+        await kit.call(api.VARIABLE_ACQUIRE, api.VariableAcquireRequest(path=path, lock=held))
+    monkeypatch.setattr(context, "propose", propose_slowly)
+    await releasing.wait()
+    with pytest.raises(NotFound, match="has expired"):
+        await kit.call(api.VARIABLE_RENEW, api.VariableRenewRequest(path="first", lock_id="me"))
+    await kit.call(api.VARIABLE_RENEW, api.VariableRenewRequest(path="second", lock_id="me"))
+    await asyncio.sleep(5)
+    assert (await kit.call(api.VARIABLE_GET, api.VariableGetRequest(path="second"))).variable.lock
 
 
 async def test_a_new_leader_gives_each_holder_a_full_time(kit):
