@@ -106,11 +106,25 @@ class DeploymentController(Controller):
     def _observe_allocs(self, allocs: Changed[Allocation]) -> None:
         """Note the active deployments that have a failing allocation."""
         for _, alloc in allocs:
-            if alloc is not None and alloc.deployment_id and _is_failing(alloc):
-                row = self._context.state.deployment(alloc.deployment_id)
-                if row is not None and row.active:
-                    self._failed.add(row.id)
-                    self._check_soon(row.id)
+            if alloc is None or not alloc.deployment_id:
+                continue
+            row = self._context.state.deployment(alloc.deployment_id)
+            if row is None or not row.active:
+                continue
+            if alloc.client_status == ClientStatus.FAILED or self._restarts_may_revert(row, alloc):
+                self._failed.add(row.id)
+                self._check_soon(row.id)
+
+    def _restarts_may_revert(self, row: Deployment, changed: Allocation) -> bool:
+        """Whether the allocation restarts before it was healthy, in a group with `auto_revert`."""
+        group = row.task_groups.get(changed.task_group)
+        if group is None or not group.auto_revert:
+            return False
+        if changed.deployment_status is not None and changed.deployment_status.healthy is not None:
+            return False
+        # the rows of a change have no task states
+        stored = self._context.state.alloc(changed.id)
+        return stored is not None and any(task.restarts for task in stored.task_states.values())
 
     def reset(self) -> None:
         """Start without knowledge: every deployment may have made progress, and failed allocations."""
@@ -336,13 +350,6 @@ class DeploymentController(Controller):
             self._soon.update(deployments)
             return False
         return True
-
-
-def _is_failing(alloc: Allocation) -> bool:
-    """True when it has failed, or restarts before it was healthy."""
-    is_known = alloc.deployment_status is not None and alloc.deployment_status.healthy is not None
-    restarts = not is_known and any(state.restarts for state in alloc.task_states.values())
-    return alloc.client_status == ClientStatus.FAILED or restarts
 
 
 def _healthy(row: Deployment) -> int:

@@ -5,16 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, DeploymentStatus, Trigger
+from daemon.model.enums import ClientStatus, DeploymentStatus, TaskStateName, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.model.policies import ReschedulePolicy, UpdateStrategy
+from daemon.model.policies import ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.resources import Resources
+from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.server.controllers.deployments.controller import RESYNC_S, DeploymentController
 from daemon.state.commands import DeploymentStatusUpdate
 from tests.support.serverkit import Kit, make_job
@@ -161,6 +163,23 @@ async def test_a_failed_allocation_of_a_rollout_is_replaced(kit):
     assert again[0].previous_allocation == first.id
     await kit.report(node, again[0], ClientStatus.RUNNING, healthy=True)
     await reached(kit, DeploymentStatus.SUCCESSFUL, 0)
+
+
+async def test_a_task_that_waits_after_its_last_restart_reverts_the_job_at_once(kit):
+    node = await kit.node()
+    await stable(kit, node)
+    job = web(cpu=200, auto_revert=True)
+    group = replace(job.task_groups[0], restart_policy=RestartPolicy(mode="delay", attempts=2))
+    await kit.run_and_settle(replace(job, task_groups=(group,)))
+    events = (
+        TaskEvent(type=EventType.TERMINATED, time_ns=1, exit_code=1),
+        TaskEvent(type=EventType.RESTARTING, time_ns=2),
+    )
+    waiting = TaskState(state=TaskStateName.PENDING, restarts=3, events=events)
+    await kit.report(node, of_version(kit, 1)[0], ClientStatus.PENDING, state=waiting)
+    await reached(kit, DeploymentStatus.RUNNING, 2)
+    deployments = await kit.call(api.JOB_DEPLOYMENTS, api.IdQuery(id="web"))
+    assert "has used up its restarts" in deployments.deployments[1].status_description
 
 
 @pytest.mark.parametrize("promotes_itself", [True, False])
