@@ -109,20 +109,24 @@ def patch_all(cluster: Cluster) -> None:
 
 
 def off_and_on(cluster: Cluster) -> None:
-    switch_off, check = blocks_of("Switch the cluster off and on")
+    switch_off, *afterwards = blocks_of("Switch the cluster off and on")
     with cluster.fault("off-and-on", interrupts=JOBS):
         Reader(cluster).follow(switch_off)
         at_once(Machine.boot, cluster.machines)
-        Reader(cluster).follow(check)
+        Reader(cluster).follow(*afterwards)
+    expect("an instance of the shop on each machine", lambda: cluster.hosts_of("shop") == cluster.machines)
 
 
 def change_address(cluster: Cluster) -> None:
     machine = cluster.machines[-1]
-    with cluster.fault("change-address", machine, interrupts=JOBS):
+    drain, *afterwards = blocks_of("Change an address")
+    interrupts = ("worker", *cluster.bound_to(machine))
+    with cluster.operation("change-address", machine, interrupts=interrupts), cluster.out_of_dns(machine):
+        pause(SLOW_REQUEST_S)
         for address in (f"{network.SUBNETS['lan']}.99", machine.private_address):
+            Reader(cluster).follow(drain)
             machine.set_private_address(address)
-            Reader(cluster).follow(*blocks_of("Change an address"))
-            expect("all jobs to serve again", cluster.is_whole)
+            Reader(cluster).follow(*afterwards)
 
 
 def replace_machine(cluster: Cluster) -> None:

@@ -5,7 +5,7 @@ CLEANING -> DONE. A phase may be skipped, but the allocation never returns to an
 `_advance` checks all tasks, and starts or kills those that are due. The allocation counts as complete or failed
 only when nothing of it is left on the node (DONE).
 
-Not here: the tasks themselves (`task_core`), the order in which they stop (`order`), the reports to the servers
+Not here: the tasks themselves (`task_core`), the reports to the servers
 (`status`).
 """
 
