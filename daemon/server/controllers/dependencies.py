@@ -26,6 +26,8 @@ from daemon.state.commands import DeploymentStatusUpdate, DeploymentWait, EvalsU
 JobKey = tuple[str, str]
 #: the longest time between two checks of a job that waits. Some causes, such as a node's status, name no job.
 RESYNC_S = 10.0
+#: a due time that has always passed.
+_IMMEDIATELY = 0
 
 
 class DependencyController(Controller):
@@ -37,7 +39,7 @@ class DependencyController(Controller):
 
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
-        #: job that waits -> when it is checked at the latest, by the cluster's time; 0: now.
+        #: job that waits -> when it is checked at the latest, by the cluster's time.
         self._due: dict[JobKey, int] = {}
         #: job -> the jobs that wait for it. Entries are dropped when they are used, and each check adds them again.
         self._waiters: dict[JobKey, set[JobKey]] = {}
@@ -45,7 +47,7 @@ class DependencyController(Controller):
     def reset(self) -> None:
         """Check every job that has dependencies."""
         self._waiters.clear()
-        self._due = {job.key: 0 for job in self._context.state.jobs() if job.has_dependencies}
+        self._due = {job.key: _IMMEDIATELY for job in self._context.state.jobs() if job.has_dependencies}
 
     def subscriptions(self) -> list[Subscription]:
         return [on_every_entry(self._observe)]
@@ -60,7 +62,7 @@ class DependencyController(Controller):
             for key in _affected_jobs(changes):
                 due.update(self._waiters.pop(key, ()))
         if due:
-            self._due.update(dict.fromkeys(due, 0))
+            self._due.update(dict.fromkeys(due, _IMMEDIATELY))
             self.wake()
 
     async def reconcile(self) -> float | None:
@@ -68,15 +70,15 @@ class DependencyController(Controller):
         clock = self._context.clock
         due = sorted(key for key, at_ns in self._due.items() if at_ns <= clock.now_ns())
         for key in due:
-            # before the check, during which a change may make it due again
+            # set before the check, because `_observe` may mark the job as due again while the check awaits
             self._due[key] = clock.now_ns() + int(RESYNC_S * NS_PER_S)
             job = self._context.state.job(*key)
             try:
                 still_waits = job is not None and await self._check(job)
-                if not still_waits and self._due[key] != 0:
+                if not still_waits and self._due[key] != _IMMEDIATELY:
                     del self._due[key]
             except BaseException:
-                self._due[key] = 0
+                self._due[key] = _IMMEDIATELY
                 raise
         if not self._due:
             self._waiters.clear()
@@ -112,7 +114,8 @@ class DependencyController(Controller):
                     DeploymentWait(time_ns=now_ns, deployment_id=deployment.id, groups=paused)
                 )
         is_queued = any(each.status == EvalStatus.PENDING and not each.wait_until_ns for each in evals)
-        if waiting.keys() != awaited.keys() and not is_queued:
+        has_wait_ended = waiting.keys() != awaited.keys()
+        if has_wait_ended and not is_queued:
             evaluation = context.evaluation(job, Trigger.QUEUED_ALLOCS)
             await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=(evaluation,)))
         return bool(awaited)
@@ -140,7 +143,7 @@ class DependencyController(Controller):
 
 
 def _affected_jobs(changes: Changes) -> set[JobKey]:
-    """The jobs that an entry has changed, or whose allocations, evaluations, deployments or services it has."""
+    """The jobs that a log entry changes: directly, or in their allocations, evaluations, deployments or services."""
     keys = {job.key for pair in changes.jobs for job in pair if job is not None}
     for before, after in (*changes.allocs, *changes.evals, *changes.deployments):
         row = after or before

@@ -60,25 +60,25 @@ class KeyRotation(Controller):
     async def ensure_key(self) -> None:
         """Make the first root key, or a successor of one that is old, and wrap all with today's wrapping keys."""
         try:
-            await self._renew_keys(is_due=False)
+            await self._renew_keys(force_rotation=False)
         except Conflict:
             log.debug("the root keys were changed by somebody else, and are looked at again later")
 
     async def rotate(self) -> None:
         """Make a successor of the key in use; variables move to it soon after. Raises: Conflict."""
-        await self._renew_keys(is_due=True)
+        await self._renew_keys(force_rotation=True)
         self.wake()
 
-    async def _renew_keys(self, *, is_due: bool) -> None:
-        """Wrap all keys anew, and add one if there is none, the newest is old, or an operator asks (`is_due`)."""
+    async def _renew_keys(self, *, force_rotation: bool) -> None:
+        """Wrap all keys anew, and add one if there is none, if the newest is old, or with `force_rotation`."""
         now_ns = self._context.clock.now_ns()
         keys = self._context.state.variables.root_keys
         after = [self._encrypter.wrapped_anew(key) for key in keys]
-        if not keys or is_due or now_ns - keys[0].create_time_ns > AGE_NS:
+        if not keys or force_rotation or now_ns - keys[0].create_time_ns > AGE_NS:
             latest_ns = keys[0].create_time_ns if keys else 0
             signing, modulus = await in_thread(self._encrypter.make_signing)
             new = self._encrypter.new_key(max(now_ns, latest_ns + 1), signing, modulus)
-            is_scheduled = bool(keys) and not is_due
+            is_scheduled = bool(keys) and not force_rotation
             if is_scheduled and self._context.state.feature_level >= RootKey.newer["signs_from_ns"]:
                 new = replace(new, signs_from_ns=new.create_time_ns + PUBLISH_NS)
             after.insert(0, new)
@@ -96,7 +96,7 @@ class KeyRotation(Controller):
             raise Conflict(
                 "this key is in use; `encamp operator root keyring rotate` replaces it; run that first"
             )
-        # the key that is removed may be the one that still signs
+        # the second newest key may still be the one that signs, so without it the newest must sign at once
         newest = replace(keys[0], signs_from_ns=0) if key_id == keys[1].id else keys[0]
         await self._put(keys, [newest, *(key for key in keys[1:] if key.id != key_id)])
 
@@ -112,7 +112,7 @@ class KeyRotation(Controller):
 
     async def _reseal(self) -> None:
         """Re-encrypt the variables and secrets that an older key has encrypted."""
-        for batch in self._old():
+        for batch in self._outdated_variables():
             sealed = tuple(self._encrypter.seal(self._encrypter.open(each)) for each in batch)
             command = VariablesReseal(time_ns=self._context.clock.now_ns(), variables=sealed)
             await self._context.propose(command)
@@ -130,7 +130,7 @@ class KeyRotation(Controller):
             )
             await self._context.propose(SecretsReseal(time_ns=self._context.clock.now_ns(), secrets=secrets))
 
-    def _old(self) -> Iterator[list[SealedVariable]]:
+    def _outdated_variables(self) -> Iterator[list[SealedVariable]]:
         """The variables that an older key has encrypted, in batches for one log entry each."""
         variables = self._context.state.variables
         newest = variables.root_keys[0].id
@@ -173,7 +173,7 @@ def has_lasting_tokens(state: State, before_ns: int) -> bool:
             for version in state.job_versions(*job.key)
             for group in version.task_groups
             for task in group.tasks
-            if any(not 0 < each.ttl_ns <= AGE_NS for each in task.identities)
+            if any(not 0 < each.ttl_ns <= AGE_NS for each in task.identities)  # a TTL of 0 never expires
         }
         if lasting and any(
             (alloc.job_version, alloc.task_group) in lasting

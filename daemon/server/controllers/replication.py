@@ -127,7 +127,7 @@ def _rows(state: State, name: str, shared: Shared) -> dict[str, Any]:
 def read_shared(state: State, tables: dict[str, Shared], after_index: int) -> api.SharedResponse:
     """The answer of the authoritative region."""
     if not state.restored_index <= after_index <= state.index:
-        after_index = 0
+        after_index = 0  # the caller's index is from another history of this region, so send all rows
     found = {}
     for name, shared in tables.items():
         rows = _rows(state, name, shared)
@@ -155,37 +155,45 @@ class Replication(Controller):
         self._regions = regions
         self._tables = shared_tables(context, tokens)
         #: indexes of the authoritative region: of its last answer, and of the last one whose rows were all written.
-        self._seen = self._copied = 0
+        self._seen_index = self._copied_index = 0
         self._refused: set[str] = set()
-        #: as the state's record, while an older server cannot store that.
+        #: replaces the record in the table `copied_from` while some server is too old to store that.
         self._authority: AuthorityRecord | None = None
 
     def reset(self) -> None:
         """Copy everything again, because a restored backup may have older copies."""
-        self._seen = self._copied = 0
+        self._seen_index = self._copied_index = 0
 
     async def reconcile(self) -> float:
         """Wait for a change in the authoritative region, and copy it."""
         request = api.SharedRequest(
-            after_index=self._copied, min_query_index=self._seen, max_query_time_ns=WAIT_S * NS_PER_S
+            after_index=self._copied_index,
+            min_query_index=self._seen_index,
+            max_query_time_ns=WAIT_S * NS_PER_S,
         )
         region = self._regions.authoritative
-        state_since = self._context.state.restored_index
+        restored_index_before = self._context.state.restored_index
         answer = await self._regions.call(region, api.REGION_SHARED, request, timeout_s=WAIT_S + 15)
         await self._check_authority(region, answer)
-        is_partial = request.after_index > self._copied
-        if is_partial or answer.index < self._seen or state_since != self._context.state.restored_index:
-            # one of the two regions has another state than the question assumed
+        was_reset = request.after_index > self._copied_index
+        was_restored = restored_index_before != self._context.state.restored_index
+        if was_reset or was_restored or answer.index < self._seen_index:
+            # the state of one region was replaced, so the changes since `after_index` are not enough
             self.reset()
             return 0
+        await self._copy(region, answer)
+        return 0
+
+    async def _copy(self, region: str, answer: api.SharedResponse) -> None:
+        """Make the shared tables equal to those in the answer, and log the writes that are newly refused."""
         known = [
             (name, shared, answer.tables[name])
             for name, shared in self._tables.items()
             if name in answer.tables
         ]
         refused: set[str] = set()
-        # revocations first; a second round deletes what only the replaced rows still referred to
-        await self._delete(known, set())
+        # delete first, so that revoked access ends soon. Rows that others still refer to are deleted after the updates
+        await self._delete(known, refused=set())
         for name, shared, theirs in known:
             ours = _rows(self._context.state, name, shared)
             rows = {key: decode(data, shared.row_type) for key, data in theirs.changed.items()}
@@ -197,11 +205,10 @@ class Replication(Controller):
         await self._delete(known, refused)
         for message in sorted(refused - self._refused):
             log.warning("this region differs from region %s until this is resolved: %s", region, message)
-        self._seen = answer.index
+        self._seen_index = answer.index
         self._refused = refused
         if is_complete:
-            self._copied = answer.index
-        return 0
+            self._copied_index = answer.index
 
     async def _check_authority(self, region: str, answer: api.SharedResponse) -> None:
         """Remember who has answered. Raises: Conflict, when that is a new and empty cluster; Unavailable."""

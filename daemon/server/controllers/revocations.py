@@ -58,18 +58,18 @@ class Revocations(Controller):
         """Revoke those of another region's revoked keys that are not revoked here yet."""
         keys = self._context.state.keys
         now = self._context.clock.now_ns()
-        late = []
+        to_revoke = []
         for key in revoked:
             ours = keys.get(key.id)
             if ours is None or not ours.revoked:
-                late.append(key)
-        if not late:
+                to_revoke.append(key)
+        if not to_revoke:
             return
-        for key in late:
+        for key in to_revoke:
             if keys.get(key.id) is None:
-                # only a known key can be revoked. Until then, this one belongs to no node.
+                # only an enrolled key can be revoked, so enrol a placeholder that belongs to no node
                 placeholder = EnrolledKey(id=key.id, role=KeyRole.NODE, name=f"{key.name} in {region}")
                 await self._context.propose(KeyEnrol(time_ns=now, key=placeholder))
-        await self._context.propose(KeysRevoke(time_ns=now, ids=tuple(key.id for key in late)))
-        named = ", ".join(key.id[:12] for key in late)
+        await self._context.propose(KeysRevoke(time_ns=now, ids=tuple(key.id for key in to_revoke)))
+        named = ", ".join(key.id[:12] for key in to_revoke)
         log.warning("keys are refused because region %s has revoked them: %s", region, named)

@@ -39,6 +39,7 @@ class WallTimeController(Controller):
         self._is_new = True
 
     def _offset(self) -> tuple[int, int]:
+        """How far the time of day is ahead of the cluster's time, and the cluster's time now."""
         now = self._context.clock.now_ns()
         return self._context.clock.wall_ns() - now, now
 

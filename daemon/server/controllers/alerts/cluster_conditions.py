@@ -81,6 +81,7 @@ def lost_nodes(state: State, now_ns: int) -> Iterator[LostNode]:
 
 
 def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
+    # the last part of an alert's id -> the check of `cluster status` that describes the problem
     checks = {}
     if node.disk_problem:
         checks["disk"] = "Disks"
@@ -90,7 +91,7 @@ def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
         checks["driver"] = "Drivers"
     for name, check in checks.items():
         yield from _from_check(
-            f"node/{node.name}/{name}", check, Facts(0, nodes=[node_stub(node)]), node_id=node.id
+            f"node/{node.name}/{name}", check, Facts(now_ns=0, nodes=[node_stub(node)]), node_id=node.id
         )
     drain = node.drain_strategy
     if drain is not None and not drain.deadline_ns and now_ns > drain.started_at_ns + _DRAIN_NS:
@@ -105,7 +106,7 @@ def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
 def of_notifiers(state: State) -> Iterator[Alert]:
     for row in state.table("notifiers").values():
         yield from _from_check(
-            f"cluster/notifier/{row.name}", "Notifiers", Facts(0, notifiers={row.name: row.problem})
+            f"cluster/notifier/{row.name}", "Notifiers", Facts(now_ns=0, notifiers={row.name: row.problem})
         )
 
 
@@ -114,7 +115,7 @@ def of_servers(
 ) -> Iterator[Alert]:
     """The alerts about servers that are down, slow or unreachable.
 
-    `alive` and `dead`: names, according to the gossip, which also knows those that the autopilot has removed.
+    `alive` and `dead` are server names from the gossip pool, which also knows servers that the autopilot has removed.
     """
     names = {member.name for member in members}
     # server -> (its problem, whether that is critical)
@@ -138,7 +139,7 @@ def of_servers(
 
 
 def of_quorum(state: State) -> Iterator[Alert]:
-    """The last time without a working leader, in which nothing could be reported."""
+    """An event about the latest period without a working leader, during which no alert could be sent."""
     row = state.table("uptime").get("")
     if row is not None and row.outage_end_ns:
         began_ns = row.outage_end_ns - row.outage_ns
@@ -165,7 +166,7 @@ def of_broken_rule(error: Exception) -> Alert:
 
 
 def ids_of_agent(name: str) -> dict[str, str]:
-    """The alerts that only an examination of the agent can decide, with their checks."""
+    """The ids of the alerts that come from an agent's diagnosis, each with its check of `cluster status`."""
     return {
         f"node/{name}/disk": "Disks",
         f"node/{name}/clock": "Clocks",
@@ -186,7 +187,7 @@ def of_agent(agent: Examined, node_id: str) -> Iterator[Alert]:
 
 def of_unresponsive(name: str, node_id: str, why: str) -> Iterator[Alert]:
     """An agent that sends heartbeats, but does not say how it is."""
-    return _from_check(f"node/{name}/agent", "Nodes", Facts(0, silent={name: why}), node_id=node_id)
+    return _from_check(f"node/{name}/agent", "Nodes", Facts(now_ns=0, silent={name: why}), node_id=node_id)
 
 
 def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
@@ -196,7 +197,9 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
             continue
         id_ = f"cluster/volume/{volume.namespace}/{volume.name}/{volume.id[:8]}"
         if volume.state == UNAVAILABLE:
-            yield from _from_check(id_, "Volumes", Facts(0, volumes=[volume]), namespace=volume.namespace)
+            yield from _from_check(
+                id_, "Volumes", Facts(now_ns=0, volumes=[volume]), namespace=volume.namespace
+            )
             continue
         node = state.node(volume.node_id)
         operation = volume.operation
@@ -224,18 +227,18 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
         if token is None:
             continue
         life_ns = token.expiration_time_ns - token.create_time_ns
-        warning_ns = min(life_ns // 4, _TOKEN_WARNING_NS)
-        soon_ns = token.expiration_time_ns - warning_ns
-        is_in_use = used_ns[token.accessor_id] > soon_ns - 3 * warning_ns
-        if day_ns < soon_ns or not is_in_use:
+        warning_period_ns = min(life_ns // 4, _TOKEN_WARNING_NS)
+        warn_from_ns = token.expiration_time_ns - warning_period_ns
+        is_in_use = used_ns[token.accessor_id] > warn_from_ns - 3 * warning_period_ns
+        if day_ns < warn_from_ns or not is_in_use:
             continue
         if any(may_have_issued(method, token) for method in methods):
-            continue  # whoever has logged in simply does so again
+            continue  # the token comes from a login, so its user can simply log in again
         verb = "has expired" if token.is_expired(day_ns) else "expires"
         yield Alert(
             id=f"cluster/token/{token.accessor_id[:8]}",
             summary=f"the token {token.name!r} is in use, and {verb} at {iso(token.expiration_time_ns, UTC)}",
-            since_ns=soon_ns,
+            since_ns=warn_from_ns,
             details=("Replace it with `encamp acl token create`, and then delete it.",),
         )
 
@@ -248,7 +251,7 @@ def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:
     rows: dict[tuple[str, str], list[BackupRepository]] = {}
     for row in state.volumes.repositories.values():
         rows.setdefault((row.namespace, row.volume_name), []).append(row)
-    of_state = rows.get(("", ""), ())
+    of_state = rows.get(("", ""), ())  # backups of the cluster's state have no namespace and no volume name
     for target in state.table("backup_targets").values():
         facts = Facts(day_ns, targets=[target], repositories=of_state)
         yield from _from_check(f"cluster/state-backup/{target.name}", "Backups", facts)

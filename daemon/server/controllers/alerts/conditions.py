@@ -77,7 +77,7 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
         text = f"the deployment of version {job.version} of {{}} has failed"
-        # its receivers know this id from the revert, and would go on believing that the job has been repaired
+        # a failed revert is critical, so that it is sent although the revert was reported under the same alert id
         is_revert = job.reverts_to >= 0 and reverted_deployment(state, job) is not None
         if is_revert:
             text += f", which was the revert to version {job.reverts_to}"
@@ -90,7 +90,10 @@ def _of_job(state: State, job: Job, assessment: Assessment) -> Iterator[Alert]:
 
 
 def _is_only_about_deployment(state: State, job: Job, assessment: Assessment) -> bool:
-    """The job was reverted, or all its instances have come up just too late. The deployment's alert says so."""
+    """Whether the alert about the job's deployment makes an alert about its health redundant.
+
+    That is so if the job was reverted, or if all its instances became available after the deployment had failed.
+    """
     if assessment.problem == failed_deployment_problem(job) and assessment.available == assessment.wanted > 0:
         return not is_behind(job, state.alloc_outlines(*job.key))
     return assessment.health is JobHealth.REVERTED
@@ -114,12 +117,12 @@ def _of_launches(state: State, job: Job, row: Launches, now_ns: int) -> Iterator
     if failed := [run for run in row.runs if run.outcome == "failed"]:
         last = max(failed, key=lambda each: each.ended_ns)
         # dispatches are independent of each other: a later one does not repair an earlier one
-        lasts = job.parameterized_job is None and row.last_failed is not None
+        is_ongoing = job.parameterized_job is None and row.last_failed is not None
         yield _about(
             job.key,
             "launch/{}/failed",
             "a launch of {} has failed",
-            status="firing" if lasts else "event",
+            status="firing" if is_ongoing else "event",
             critical=True,
             launch_id=last.job_id,
             since_ns=last.ended_ns,

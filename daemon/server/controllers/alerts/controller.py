@@ -110,7 +110,7 @@ class AlertController(Controller):
             self._tracker = Tracker()
             self._groupings = {}
             return None
-        await self._show_alive()
+        await self._record_uptime()
         await self._survey.refresh()
         began_s = clock.mono_s()
         healths = await self._context.health_of_jobs()
@@ -125,13 +125,8 @@ class AlertController(Controller):
         for (namespace, job_id), health in healths.items():
             if health.down_groups:
                 self._tracker.note_down_groups(f"job/{namespace}/{job_id}", health.down_groups)
-        notifiers = list(state.table("notifiers").values())
-        self._groupings = {each.name: self._groupings.get(each.name, Grouping()) for each in notifiers}
-        last_reports: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}
-        for row in reported:
-            last_reports[row.notifier][row.alert.id] = row
-        commands = [self._report(each, last_reports[each.name]) for each in notifiers]
-        # in a large cluster, it takes about 2% of the time
+        commands = self._report_all(reported)
+        # waiting 50 times as long as this pass took limits alerts to about 2% of the leader's time
         wait_s = min(_INTERVAL_MAX_S, max(INTERVAL_S, 50 * (clock.mono_s() - began_s)))
         for command in commands:
             if command.message or command.forgotten:
@@ -145,16 +140,25 @@ class AlertController(Controller):
         if self._is_incomplete:
             return True
         subject, _, _ = alert.id.rpartition("/")
-        # requests cannot fail where none gets through
+        # an unavailable route serves no requests, so its other problems cannot be observed
         if alert.kind == "route" and f"{subject}/unavailable" in self._tracker.alerts:
             return True
-        # the error that shows the cause is forgotten sooner than the failure itself
+        # the connection error behind "unreachable" is forgotten sooner than the failed requests behind "errors"
         if alert.id.endswith("/unreachable") and f"{subject}/errors" in self._tracker.alerts:
             return True
         if not alert.job_id:
             return self._survey.is_undecided(alert)
         health = healths.get((alert.namespace, alert.job_id))
         return health is not None and health.is_undecided
+
+    def _report_all(self, reported: list[Reported]) -> list[AlertsReport]:
+        """One command for each notifier. `reported`: what the notifiers have last said about each alert."""
+        notifiers = list(self._context.state.table("notifiers").values())
+        self._groupings = {each.name: self._groupings.get(each.name, Grouping()) for each in notifiers}
+        last_reports: dict[str, dict[str, Reported]] = {each.name: {} for each in notifiers}
+        for row in reported:
+            last_reports[row.notifier][row.alert.id] = row
+        return [self._report(each, last_reports[each.name]) for each in notifiers]
 
     def _report(self, notifier: StoredNotifier, last_reports: dict[str, Reported]) -> AlertsReport:
         """The command that forgets a notifier's obsolete records and, if its news is complete, queues a message."""
@@ -188,7 +192,7 @@ class AlertController(Controller):
         dead = {each.record.name for each in pool if each.status is Status.FAILED} - alive
         members = self._members()
         if dead or any(each.status == "failed" for each in members):
-            # its node may have found another way to the leader
+            # a server also counts as alive if the node of the same name still sends heartbeats
             alive |= {node.name for node in state.nodes() if not node.lost and node.restart is None}
         sources: tuple[Callable[[], Iterable[Alert]], ...] = (
             self._survey.alerts,
@@ -213,7 +217,7 @@ class AlertController(Controller):
                 self._is_incomplete = True
                 yield cluster_conditions.of_broken_rule(error)
 
-    async def _show_alive(self) -> None:
+    async def _record_uptime(self) -> None:
         """Record at intervals that the leader can write, so that a gap reveals an outage."""
         state = self._context.state
         now_ns = self._context.clock.now_ns()

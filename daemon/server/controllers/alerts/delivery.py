@@ -47,12 +47,12 @@ def _differ(problem: str, recorded: str) -> bool:
     return problem.partition(QUOTE)[0] != recorded.partition(QUOTE)[0]
 
 
-def _is_due(record: Reported, row: StoredNotifier, message: Message) -> bool:
-    """Whether the record is from this message, or may be from a lost one."""
+def _belongs_to_message(record: Reported, row: StoredNotifier, message: Message) -> bool:
+    """Whether a reported alert was queued with this message, or may have been in an earlier one that was dropped."""
     if record.time_ns == message.reported_ns:
         return True
     may_be_lost = row.dropped > 0 and record.time_ns < message.reported_ns
-    # the message of an older server has no such time
+    # `reported_ns` is 0 if an older server has queued the message; then any record may belong to it
     if message.reported_ns and not may_be_lost:
         return False
     # repeating a condition is harmless, but an old event would reopen an incident that somebody has closed
@@ -106,14 +106,14 @@ class Deliveries(Controller):
     async def _empty_queue(self, name: str) -> None:
         while row := self._context.state.table("notifiers").get(name):
             if row.queue:
-                await self._work_off(name, row.queue[0])
+                await self._deliver_queued(name, row.queue[0])
             else:
                 await self._changed.wait_past(self._changed.value)
 
-    async def _work_off(self, name: str, message: Message) -> None:
+    async def _deliver_queued(self, name: str, message: Message) -> None:
         """Try to deliver a message, with exponential backoff, until it has left the queue."""
         retry_s = RETRY_S
-        # only in memory: a paging service ignores what a new leader repeats
+        # the alerts that a paging service has got so far. They are not stored, because such a service ignores repeats
         paged: dict[str, str] = {}
         while True:
             row = self._context.state.table("notifiers").get(name)
@@ -121,8 +121,8 @@ class Deliveries(Controller):
                 return
             outcome = await self._attempt(row, message, unlisted=self._unlisted(row, message), paged=paged)
             if outcome.problem.startswith(PARTIAL):
-                # a delivery and then a failure: servers of every version understand that
-                await self._record(name, message.id, "")
+                # a partial delivery is stored as a success followed by a failure, which older servers can read too
+                await self._record(name, message.id, error="")
             if is_final(outcome.problem):
                 await self._record(name, message.id, outcome.problem)
                 return
@@ -145,7 +145,7 @@ class Deliveries(Controller):
         records = (
             each for each in self._context.state.table("reported").values() if each.notifier == row.name
         )
-        due = (each.alert for each in records if _is_due(each, row, message))
+        due = (each.alert for each in records if _belongs_to_message(each, row, message))
         alerts = tuple(each for each in due if each.id not in listed)
         return self._payload(row, replace(message, alerts=alerts))["alerts"] if alerts else []
 
@@ -157,15 +157,16 @@ class Deliveries(Controller):
         while row := self._context.state.table("notifiers").get(name):
             next_s = clock.mono_s() + HEARTBEAT_S
             if self._obstacle(began_ns):
+                # the leader may only have been suspended, so check again before warning
                 await asyncio.sleep(_CONFIRM_S)
             if obstacle := self._obstacle(began_ns):
                 if not has_warned:
-                    has_warned = await self._warn_past_queue(row, obstacle)
+                    has_warned = await self._warn_directly(row, obstacle)
             elif not self._is_stuck(row):
                 has_warned = False
                 error = await self.beat(row)
                 if _differ(error, row.heartbeat_error):
-                    await self._record(name, "", error)
+                    await self._record(name, message_id="", error=error)
             await asyncio.sleep(next_s - clock.mono_s())
 
     def _is_stuck(self, row: StoredNotifier) -> bool:
@@ -186,7 +187,7 @@ class Deliveries(Controller):
             return "the leader cannot write to its log; its disk may be full"
         return ""
 
-    async def _warn_past_queue(self, row: StoredNotifier, obstacle: str) -> bool:
+    async def _warn_directly(self, row: StoredNotifier, obstacle: str) -> bool:
         """Tell the receiver directly that no alerts can be queued. Returns False if that must be tried again."""
         day_ns = self._context.clock.wall_ns()
         alert = Alert(
@@ -223,7 +224,7 @@ class Deliveries(Controller):
                 await asyncio.sleep(RETRY_S)
 
     async def deliver(self, row: StoredNotifier, message: Message) -> str:
-        """Send one message past the queue. Returns why that has failed, or ""."""
+        """Send one message directly, without queueing it. Returns why that has failed, or ""."""
         self._context.state.volumes.writer.require_real("notifies nobody")
         return (await self._attempt(row, message)).problem
 

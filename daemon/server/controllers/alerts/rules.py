@@ -54,9 +54,9 @@ class Span:
     #: the groups of its job that have been down meanwhile.
     down_groups: frozenset[str] = frozenset()
 
-    def note_critical(self, now_ns: int, before_ns: int) -> None:
-        """Extend its time as a critical one, or begin another after a gap. `before_ns`: the previous pass."""
-        if not self.critical_first_ns or before_ns - self.critical_last_ns >= CLEAR_NS:
+    def note_critical(self, now_ns: int, previous_pass_ns: int) -> None:
+        """Note that the condition is critical now. After a gap of CLEAR_NS, a new critical period begins."""
+        if not self.critical_first_ns or previous_pass_ns - self.critical_last_ns >= CLEAR_NS:
             self.critical_first_ns = now_ns
         self.critical_last_ns = now_ns
 
@@ -88,7 +88,7 @@ class Tracker:
         day_ns: int,
     ) -> None:
         """Take the alerts of a new pass. `is_undecided`: whether the absence of one says nothing about its end."""
-        # the state may forget an event before it is due
+        # events of earlier passes are carried over, because the state may drop one before it has been reported
         events = (replace(each, status="event") for each in self.alerts.values() if each.event_ns)
         self.alerts = {
             each.id: each
@@ -114,7 +114,7 @@ class Tracker:
             span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
             if id_ in open_ and alert.critical:
                 # an earlier leader has reported this outage, so it must not look like a relapse
-                span.critical_first_ns = 1
+                span.critical_first_ns = 1  # earlier than any report; 0 would mean "never critical"
                 span.critical_last_ns = now_ns + RELAPSE_NS
             self.spans[id_] = span
 
@@ -169,7 +169,7 @@ class Tracker:
                 notifier=notifier.name, alert=alert, time_ns=self.now_ns, relapses=min(relapses, 4)
             )
         due.update(self._resolved(notifier, last_reports))
-        # what was rejected may be so again, and must not take other news with it
+        # the receiver may reject the same alerts again, so they are retried only when there is nothing else to send
         fresh = [
             record
             for id_, record in due.items()
@@ -192,7 +192,7 @@ class Tracker:
         return resolved
 
     def _wait_ns(self, notifier: StoredNotifier, alert: Alert, old: Reported | None) -> int | None:
-        """How long until the alert is due; None: there is nothing to say now."""
+        """How long until the alert must be sent; None if it need not be. `old`: its last report, if any."""
         may_repeat = old is None or self.now_ns - old.time_ns >= REPEAT_NS
         is_known_event = old is not None and old.alert.event_ns == alert.event_ns
         is_new_event = alert.event_ns > notifier.create_time_ns and not is_known_event
@@ -246,6 +246,7 @@ class Grouping:
 
     ids: set[str] = field(default_factory=set)
     first_ns: int = 0
+    #: when an alert was last added or expected, when there was last any news, and when the last message was queued.
     grown_ns: int = 0
     seen_ns: int = 0
     sent_ns: int = 0

@@ -41,9 +41,9 @@ class _Agent(NamedTuple):
 
 
 def _reported_tokens(state: State) -> dict[str, int]:
-    """When the reported alerts about tokens began, by accessor.
+    """By accessor: when the reported alert about a token began.
 
-    That counts as their last use, because the server that has seen the real one may be gone.
+    A new leader takes this as the token's last use, because the server that saw the real use may be gone.
     """
     alerts = (row.alert for row in state.table("reported").values())
     since_ns = {alert.id: alert.since_ns for alert in alerts if alert.id.startswith("cluster/token/")}
@@ -86,7 +86,7 @@ class Survey:
         )
 
     def is_undecided(self, alert: Alert) -> bool:
-        """Whether this leader lacks the facts that have led an earlier one to the alert."""
+        """Whether the alert comes from the diagnosis of an agent that has not responded to this leader yet."""
         names = self._unexamined.intersection(alert.id.split("/"))
         return any(alert.id in cluster_conditions.ids_of_agent(name) for name in names)
 
@@ -143,12 +143,13 @@ class Survey:
                 self._of_silence[agent] = tuple(cluster_conditions.of_unresponsive(name, agent.node_id, why))
             return
         except EncampError as error:
-            # it may be of an older version; if it is down, that is an alert of its own
+            # the agent may be too old for this request; if it is down, another alert reports that
             log.debug("cannot examine %s: %r", name, error)
             return
         self._forget_silence(agent)
-        # it has read its clock at some moment between the request and the response
-        ahead_ns = diagnosis.wall_ns - min(max(diagnosis.wall_ns, asked_ns), clock.wall_ns())
+        # the agent has read its clock between the request and the response, so any time in that range is correct
+        nearest_correct_ns = min(max(diagnosis.wall_ns, asked_ns), clock.wall_ns())
+        ahead_ns = diagnosis.wall_ns - nearest_correct_ns
         examined = Examined(name, agent.is_server, diagnosis, ahead_ns / NS_PER_S)
         self._of_agents[agent] = tuple(cluster_conditions.of_agent(examined, agent.node_id))
         if agent.is_server:

@@ -80,11 +80,13 @@ class Autopilot:
 
     def next_step(self, observed: Observation) -> Step | None:
         """Note the health of the servers, and return what must be done now, if anything."""
-        well = [member.id for member in observed.members if is_healthy(member, observed)]
-        self.healthy_since_s = {id_: self.healthy_since_s.get(id_, observed.now_s) for id_ in well}
+        healthy_ids = [member.id for member in observed.members if is_healthy(member, observed)]
+        self.healthy_since_s = {id_: self.healthy_since_s.get(id_, observed.now_s) for id_ in healthy_ids}
         ids = {member.id for member in observed.members}
-        strays = [id_ for id_ in sorted(observed.records) if id_ not in ids]
-        self._orphaned_since_s = {id_: self._orphaned_since_s.get(id_, observed.now_s) for id_ in strays}
+        orphaned_ids = [id_ for id_ in sorted(observed.records) if id_ not in ids]
+        self._orphaned_since_s = {
+            id_: self._orphaned_since_s.get(id_, observed.now_s) for id_ in orphaned_ids
+        }
         return (
             self._level(observed)
             or self._remove(observed)
@@ -115,10 +117,10 @@ class Autopilot:
             return None
         has_left = member.id in observed.left and member.id not in self.healthy_since_s
         silence_ns = int((member.last_contact_s or 0) * NS_PER_S)
-        is_long = silence_ns >= config.dead_server_last_contact_threshold_ns
-        since = f"silent for {silence_ns / NS_PER_S:.0f} s"
+        is_long_silent = silence_ns >= config.dead_server_last_contact_threshold_ns
+        reason = f"silent for {silence_ns / NS_PER_S:.0f} s"
         if not member.is_voter:
-            return Remove(member.id, since) if is_long or has_left else None
+            return Remove(member.id, reason) if is_long_silent or has_left else None
         voters = [each for each in observed.members if each.is_voter]
         remaining = len(voters) - 1
         healthy = sum(voter.id in self.healthy_since_s for voter in voters if voter.id != member.id)
@@ -130,8 +132,8 @@ class Autopilot:
             return None
         is_replaced = len(voters) % 2 == 0 or config.min_quorum > 0
         if is_replaced and silence_ns >= config.replaced_server_threshold_ns:
-            return Remove(member.id, f"{since}, and another has taken its place")
-        return Remove(member.id, since) if is_long else None
+            return Remove(member.id, f"{reason}, and another has taken its place")
+        return Remove(member.id, reason) if is_long_silent else None
 
     def _promote(self, observed: Observation) -> Promote | None:
         due_s = observed.now_s - observed.config.server_stabilization_time_ns / NS_PER_S

@@ -77,7 +77,7 @@ class Autoscaler(Controller):
                 self._jobs.pop(before.key, None)
 
     def heard(self, node_id: str, loads: dict[str, AllocLoad]) -> float:
-        """Keep a node's report, long enough that the next may be lost. Returns the seconds until that is due."""
+        """Keep a node's report for long enough to bridge one lost report. Returns the seconds until its next one."""
         interval_s = max(LOAD_INTERVAL_S, len(self._reports) / _REPORTS_PER_S)
         self._reports[node_id] = _Report(loads, self._context.clock.mono_s() + 2.5 * interval_s)
         return interval_s
@@ -138,7 +138,7 @@ class Autoscaler(Controller):
             return
         allocs = defaultdict(list)
         for alloc in state.allocs_by_job(*key, brief=True):
-            # so a node can speak only for its own allocations
+            # only the report of the allocation's own node is read, so that no node can falsify the loads of others
             report = self._reports.get(alloc.node_id)
             load = report.loads.get(alloc.id) if report else None
             allocs[alloc.task_group].append((alloc, load))

@@ -87,7 +87,7 @@ class Scaler:
     """The recent recommendations for one group in one version of its job."""
 
     def __init__(self) -> None:
-        #: with falling counts: one that a later one has reached can never be the highest again.
+        #: oldest first, with decreasing counts: a new recommendation replaces all that are not higher than it.
         self._recent: deque[_Recommendation] = deque()
 
     def decide(self, group: TaskGroup, facts: Facts, now_s: float) -> Decision:
@@ -158,9 +158,10 @@ def within_quota(
 
 
 def _instance_charge(state: State, job: Job, group: TaskGroup, live: Sequence[Allocation]) -> Amounts:
-    """What one more instance counts in a quota.
+    """What one more instance is charged to a quota.
 
-    Only an allocation shows what cores and devices count. During a deployment, the old version grows.
+    A live allocation is the best model, because the charge for cores and devices is known only after placement. The
+    oldest is used, because during a deployment the added instances run the old version.
     """
     if not live:
         return charge_of(group_resources(group, state.scopes.config_for(job.node_pool)))
@@ -205,16 +206,23 @@ def facts_of(
         # the load may be low only because requests are failing
         incomplete = "an instance is failing its checks"
     if target.requests:
-        routes = sorted({route.id for _, service, _ in group.routed for route in service.routes})
-        total = sum(traffic.rates.get(each, 0.0) for each in routes)
-        if total or not traffic.incomplete:
-            metrics.append(Metric("requests", target.requests, total, len(live) or group.count))
+        rate = _request_rate(group, traffic)
+        if rate or not traffic.incomplete:
+            metrics.append(
+                Metric("requests", target.requests, total=rate, instances=len(live) or group.count)
+            )
         incomplete = incomplete or traffic.incomplete
     metrics = [each for each in metrics if each.instances]
     incomplete = _unfinished_deployment(state, job) or incomplete
     if not incomplete and not metrics:
         incomplete = blocked
     return Facts(metrics, incomplete, cannot_grow=blocked, cannot_change=_frozen(state, job, group))
+
+
+def _request_rate(group: TaskGroup, traffic: Traffic) -> float:
+    """Requests a second, summed over the group's routes."""
+    route_ids = sorted({route.id for _, service, _ in group.routed for route in service.routes})
+    return sum(traffic.rates.get(route_id, 0.0) for route_id in route_ids)
 
 
 def _fails_checks(state: State, alloc: Allocation) -> bool:

@@ -38,7 +38,7 @@ class CSIController(Controller):
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
         self._due: set[VolumeKey] = set()
-        #: volumes that wait for something -> when time alone lets them go on.
+        #: volume that waits -> when a timer allows its next step; None if only a change of the state can.
         self._waiting: dict[VolumeKey, int | None] = {}
         #: two changes that are derived from the same records would conflict.
         self._writing = asyncio.Lock()
@@ -104,7 +104,7 @@ class CSIController(Controller):
             try:
                 await self.change(key, self._advance, if_changed=True)
             except (NotFound, Conflict):
-                continue  # the entry that came between has made it due again
+                continue  # another log entry has changed the volume, and so has marked it as due again
             except BaseException:
                 self._due.add(key)
                 raise
@@ -171,7 +171,7 @@ class CSIController(Controller):
         )
 
     def _for_system_jobs(self, volume: CSIVolume) -> tuple[Evaluation, ...]:
-        """Evaluations of the system jobs that request the volume: they have no blocked one that waits for it."""
+        """Evaluations of the system jobs that request the volume. Other jobs wait with a blocked evaluation."""
         return tuple(
             self._context.evaluation(job, Trigger.QUEUED_ALLOCS)
             for job in self._context.state.system_jobs()

@@ -52,8 +52,8 @@ def advance(state: State, records: VolumeRecords, controllers: Controllers, now_
             call = None
     rows = {}
     for node_id, before in records.attachments.items():
-        is_called = call is not None and call.target_node_id == node_id
-        row = _released(state, _with_ends(state, before, now_ns), now_ns, is_called=is_called)
+        has_call = call is not None and call.target_node_id == node_id
+        row = _released(state, _with_ended_claims(state, before, now_ns), now_ns, has_call=has_call)
         if row.claims or row.state != AttachmentState.WAITING:
             rows[node_id] = row
     _grant(state, volume, rows)
@@ -83,7 +83,7 @@ def is_settled(records: VolumeRecords) -> bool:
 
 
 def closed(row: CSIAttachment) -> CSIAttachment:
-    """An attachment after its detach. Only the claims that wait for the next one remain."""
+    """An attachment after its detach. It keeps only the claims that have not been granted yet."""
     return CSIAttachment(
         namespace=row.namespace,
         volume_id=row.volume_id,
@@ -96,14 +96,14 @@ def closed(row: CSIAttachment) -> CSIAttachment:
 
 
 def entering(row: CSIAttachment, state: AttachmentState) -> CSIAttachment:
-    """An attachment in its next state, without the troubles of the last one."""
+    """The attachment in a new state, with the errors and retries of the previous state cleared."""
     return replace(row, state=state, waits_for="", error="", is_refused=False, failures=0, retry_at_ns=0)
 
 
 # releases
 
 
-def _with_ends(state: State, row: CSIAttachment, now_ns: int) -> CSIAttachment:
+def _with_ended_claims(state: State, row: CSIAttachment, now_ns: int) -> CSIAttachment:
     """Mark the claims whose allocations are over, and drop those of them that cannot have been used."""
     claims = []
     for claim in row.claims:
@@ -111,7 +111,7 @@ def _with_ends(state: State, row: CSIAttachment, now_ns: int) -> CSIAttachment:
         if claim.is_over or (alloc is not None and not alloc.client_terminal):
             claims.append(claim)
         elif claim.state == ClaimState.GRANTED and row.state != AttachmentState.ATTACHING:
-            # a purge removes allocations that still run
+            # a missing allocation counts as lost, because a purge may have removed it while its tasks were running
             if alloc is None or alloc.client_status == ClientStatus.LOST:
                 claims.append(replace(claim, state=ClaimState.LOST, lost_at_ns=now_ns))
             else:
@@ -119,17 +119,19 @@ def _with_ends(state: State, row: CSIAttachment, now_ns: int) -> CSIAttachment:
     return replace(row, claims=tuple(claims))
 
 
-def _released(state: State, row: CSIAttachment, now_ns: int, *, is_called: bool) -> CSIAttachment:
-    """Take an unused attachment as far towards its end as is safe. `is_called`: a call for it is under way."""
+def _released(state: State, row: CSIAttachment, now_ns: int, *, has_call: bool) -> CSIAttachment:
+    """Take an unused attachment as far towards its end as is safe. `has_call`: a call for it is under way."""
     node = state.node(row.node_id)
     is_silent = row.is_forced or node is None or node.lost
     if is_silent:
-        row = replace(row, claims=tuple(each for each in row.claims if _may_harm(state, row, each, now_ns)))
+        row = replace(
+            row, claims=tuple(each for each in row.claims if _must_keep_claim(state, row, each, now_ns))
+        )
     is_used = any(each.state == ClaimState.GRANTED for each in row.claims)
     is_wanted = not is_silent and any(
         each.state == ClaimState.WAITING and can_share(row.access_mode, each) for each in row.claims
     )
-    if row.state == AttachmentState.ATTACHING and not is_used and not is_called:
+    if row.state == AttachmentState.ATTACHING and not is_used and not has_call:
         # even a call that has failed or timed out may have taken effect
         row = entering(row, AttachmentState.DETACHING)
     if row.state == AttachmentState.ATTACHED and not is_used and not is_wanted:
@@ -138,14 +140,14 @@ def _released(state: State, row: CSIAttachment, now_ns: int, *, is_called: bool)
         if is_silent and (row.uses_controller or not any(each.is_over for each in row.claims)):
             row = entering(row, AttachmentState.DETACHING)
         else:
-            row = replace(row, waits_for=_unmounting(state, row, is_silent=is_silent))
+            row = replace(row, waits_for=_unmount_waits_for(state, row, is_silent=is_silent))
     if row.state == AttachmentState.DETACHING and not row.uses_controller:
         return closed(row)
     return row
 
 
-def _may_harm(state: State, row: CSIAttachment, claim: CSIClaim, now_ns: int) -> bool:
-    """Whether a claim on a silent node must stay."""
+def _must_keep_claim(state: State, row: CSIAttachment, claim: CSIClaim, now_ns: int) -> bool:
+    """Whether a claim on a silent node must stay: it is live, or is an exclusive writer that may still run."""
     if not claim.is_over:
         return True
     is_exclusive_writer = not claim.read_only and claim.access_mode != MULTI_WRITER
@@ -163,7 +165,7 @@ def _stopped_at_ns(state: State, row: CSIAttachment, claim: CSIClaim) -> int | N
     return max(claim.lost_at_ns, node.status_updated_at_ns if node else 0) + claim.stop_limit_ns
 
 
-def _unmounting(state: State, row: CSIAttachment, *, is_silent: bool) -> str:
+def _unmount_waits_for(state: State, row: CSIAttachment, *, is_silent: bool) -> str:
     """What an attachment that is being unmounted waits for, in words."""
     name = _name(state, row.node_id)
     force = f"`encamp volume detach {row.volume_id} {row.node_id[:8]}`"
@@ -182,7 +184,7 @@ def _unmounting(state: State, row: CSIAttachment, *, is_silent: bool) -> str:
 
 def _grant(state: State, volume: CSIVolume, rows: dict[str, CSIAttachment]) -> None:
     """Grant the waiting claims that conflict with nothing, and note what each other one waits for."""
-    # one holder for each way of use is enough, however many allocations share the volume
+    # (access mode, read-only) -> a claim that holds the volume so, with its node. One is enough to find conflicts
     holders = {
         (each.access_mode, each.read_only): (node_id, each)
         for node_id, row in rows.items()
@@ -220,7 +222,7 @@ def _obstacle(
     for node_id, other in holders:
         if conflicts(claim, other):
             if rows[node_id].state in (AttachmentState.UNMOUNTING, AttachmentState.DETACHING):
-                return _release(state, rows[node_id])
+                return _release_waits_for(state, rows[node_id])
             return f"allocation {other.alloc_id[:8]} ({other.name}) on node {_name(state, node_id)} to release it"
     for other_row in rows.values():
         if other_row.state == AttachmentState.WAITING:
@@ -228,13 +230,13 @@ def _obstacle(
         if other_row is row:
             is_open = row.state in (AttachmentState.ATTACHING, AttachmentState.ATTACHED) and not row.is_forced
             if not is_open or not can_share(row.access_mode, claim):
-                return _release(state, row)
+                return _release_waits_for(state, row)
         elif is_single_node(claim.access_mode) or is_single_node(other_row.access_mode):
-            return _release(state, other_row)
+            return _release_waits_for(state, other_row)
     return ""
 
 
-def _release(state: State, row: CSIAttachment) -> str:
+def _release_waits_for(state: State, row: CSIAttachment) -> str:
     """What the release of an attachment waits for, in words."""
     what = row.waits_for or f"its release on node {_name(state, row.node_id)}"
     return f"{what} ({row.error})" if row.error else what
@@ -276,15 +278,17 @@ def _with_call(state: State, records: VolumeRecords, controllers: Controllers, n
     volume_action = _volume_action(volume)
     if not needed and not volume_action:
         return records
-    nodes = controllers()
-    missing = "" if nodes else f'a healthy controller of the plugin "{volume.plugin_id}"'
-    rows = rows | {row.node_id: replace(row, waits_for=missing) for _, row in needed}
-    if volume_action and missing:
-        volume = replace(volume, state_description=f"it waits for {missing}")
+    controller_nodes = controllers()
+    waits_for_controller = (
+        "" if controller_nodes else f'a healthy controller of the plugin "{volume.plugin_id}"'
+    )
+    rows = rows | {row.node_id: replace(row, waits_for=waits_for_controller) for _, row in needed}
+    if volume_action and waits_for_controller:
+        volume = replace(volume, state_description=f"it waits for {waits_for_controller}")
     due = [(action, row.node_id) for action, row in needed if row.retry_at_ns <= now_ns]
     if volume_action:
-        due.append((volume_action, ""))
-    if not due or missing or now_ns < volume.retry_at_ns:
+        due.append((volume_action, ""))  # a call about the volume itself has no target node
+    if not due or waits_for_controller or now_ns < volume.retry_at_ns:
         return VolumeRecords(volume, rows)
     action, target = due[0]
     # after a failure, another controller is tried
@@ -292,7 +296,7 @@ def _with_call(state: State, records: VolumeRecords, controllers: Controllers, n
     call = ControllerCall(
         namespace=volume.namespace,
         volume_id=volume.id,
-        node_id=nodes[(volume.create_index + failures) % len(nodes)],
+        node_id=controller_nodes[(volume.create_index + failures) % len(controller_nodes)],
         plugin_id=volume.plugin_id,
         action=action,
         target_node_id=target,

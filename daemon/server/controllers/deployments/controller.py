@@ -79,7 +79,7 @@ class DeploymentController(Controller):
         #: deployments of an earlier leader whose allocations this one has not looked at yet.
         self._inherited: set[str] = set()
         #: deployment -> its modify_index when its allocations gave no reason to act.
-        self._seen: dict[str, int] = {}
+        self._no_action_at_index: dict[str, int] = {}
         #: by deployment.
         self._progress: dict[str, _Progress] = {}
         self._evaluated_at: dict[str, float] = {}
@@ -97,7 +97,7 @@ class DeploymentController(Controller):
             if after is None or not after.active:
                 self._forget((before or after).id)  # type: ignore[union-attr]
                 continue
-            if before is not None and _healthy(after) > _healthy(before):
+            if before is not None and _healthy_count(after) > _healthy_count(before):
                 self._note_progress(after.id, self._context.state.index)
             self._watch_deadline(after)
             if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
@@ -147,7 +147,7 @@ class DeploymentController(Controller):
                 self._failed.add(row.id)
             if status is failed:
                 self._failed.add(row.id)
-        if not _healthy(row):
+        if not _healthy_count(row):
             return
         was_evaluated = any(
             each.triggered_by == Trigger.DEPLOYMENT_WATCHER
@@ -160,7 +160,7 @@ class DeploymentController(Controller):
             self._note_progress(row.id, row.modify_index)
 
     def _watch_deadline(self, row: Deployment) -> None:
-        """Remember when to check its deadlines."""
+        """Put the deployment's next progress deadline on the heap, unless the deployment has an entry there."""
         if row.id not in self._timed and (by_ns := next_deadline_ns(row)):
             self._timed.add(row.id)
             heapq.heappush(self._deadlines, (by_ns, row.id))
@@ -211,7 +211,7 @@ class DeploymentController(Controller):
         self._failed.discard(deployment_id)
         self._progress.pop(deployment_id, None)
         self._evaluated_at.pop(deployment_id, None)
-        self._seen.pop(deployment_id, None)
+        self._no_action_at_index.pop(deployment_id, None)
 
     async def reconcile(self) -> float:
         """Check the deployments that are due, and evaluate those with newly healthy allocations."""
@@ -276,7 +276,7 @@ class DeploymentController(Controller):
         """Ask the rules about a deployment. Its allocations are read only if they can matter."""
         state = self._context.state
         allocs = []
-        is_unchanged = self._seen.get(row.id) == row.modify_index
+        is_unchanged = self._no_action_at_index.get(row.id) == row.modify_index
         is_late = row.status == DeploymentStatus.RUNNING and is_due(row, self._context.clock.now_ns())
         # at the deadline, the unhealthy allocations say why there was no progress
         needs_cause = is_late and any(group.unhealthy_allocs for group in row.task_groups.values())
@@ -289,7 +289,7 @@ class DeploymentController(Controller):
             return hanging_canary(row, state.hanging_allocs) or effect
         if effect is None:
             self._failed.discard(row.id)
-            self._seen[row.id] = row.modify_index
+            self._no_action_at_index[row.id] = row.modify_index
         return effect
 
     async def _fail(self, row: Deployment, description: str, revert: bool) -> None:
@@ -308,12 +308,20 @@ class DeploymentController(Controller):
     async def _evaluate_progress(self) -> None:
         """Evaluate the jobs whose allocations became healthy a moment ago."""
         now = self._context.clock.mono_s()
-        due = [(id_, index) for id_, (index, at) in sorted(self._progress.items()) if at <= now]
+        due = [
+            (id_, progress.log_index)
+            for id_, progress in sorted(self._progress.items())
+            if progress.due_s <= now
+        ]
         evaluations: list[Evaluation] = []
         for deployment_id, index in due:
             row = self._context.state.deployment(deployment_id)
             evaluation = self._context.deployment_evaluation(row) if row is not None and row.active else None
-            if row is None or evaluation is None or self._is_asked_for(row, index, evaluation.create_time_ns):
+            if (
+                row is None
+                or evaluation is None
+                or self._has_pending_evaluation(row, index, evaluation.create_time_ns)
+            ):
                 self._progress.pop(deployment_id, None)
                 continue
             evaluations.append(evaluation)
@@ -330,7 +338,7 @@ class DeploymentController(Controller):
                 del self._progress[deployment_id]
             self._evaluated_at[deployment_id] = now
 
-    def _is_asked_for(self, row: Deployment, index: int, now_ns: int) -> bool:
+    def _has_pending_evaluation(self, row: Deployment, index: int, now_ns: int) -> bool:
         """True when a waiting evaluation will see the progress anyway."""
         return any(
             evaluation.status == EvalStatus.PENDING
@@ -352,5 +360,5 @@ class DeploymentController(Controller):
         return True
 
 
-def _healthy(row: Deployment) -> int:
+def _healthy_count(row: Deployment) -> int:
     return sum(group.healthy_allocs for group in row.task_groups.values())

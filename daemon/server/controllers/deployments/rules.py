@@ -55,10 +55,14 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
     if not row.active:
         return None
     mine = list(allocs)
-    failed = _lost_for_good(row, job, mine) or _fails_fast(row, job, mine) or _too_late(row, mine, now_ns)
+    failed = (
+        _unreplaceable_failure(row, job, mine)
+        or _fails_fast(row, job, mine)
+        or _deadline_failure(row, mine, now_ns)
+    )
     if failed is not None:
         return failed
-    again = tuple(alloc.id for alloc in mine if _may_come_again(alloc))
+    again = tuple(alloc.id for alloc in mine if _needs_replacement(alloc))
     if again:
         return Replace(again)
     return Promote() if _promotes_itself(row, mine) else None
@@ -113,14 +117,14 @@ def _in_trouble(alloc: Allocation) -> bool:
     return bad and not alloc.server_terminal and not alloc.next_allocation
 
 
-def _may_come_again(alloc: Allocation) -> bool:
+def _needs_replacement(alloc: Allocation) -> bool:
     """Whether it needs a replacement that has not been asked for yet."""
     asked = alloc.desired_transition
     return _in_trouble(alloc) and not (asked.reschedule or asked.force_reschedule)
 
 
-def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
-    """An unhealthy allocation that ends the deployment."""
+def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+    """The failure for an unhealthy allocation that cannot be replaced, or whose group has no progress deadline."""
     for alloc in allocs:
         group = row.task_groups.get(alloc.task_group)
         if group is None or not _in_trouble(alloc) or _healthy(alloc):
@@ -150,7 +154,7 @@ def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> F
     return None
 
 
-def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
+def _deadline_failure(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
     """The failure for the first progress deadline that has passed, if any."""
     if row.status != DeploymentStatus.RUNNING:
         return None
@@ -213,7 +217,7 @@ def _healthy(alloc: Allocation) -> bool | None:
 
 
 def hanging_canary(row: Deployment, hanging: frozenset[str]) -> Fail | None:
-    """A canary that passes its checks, but responds to no request, must not replace the instances that do."""
+    """The failure for a canary that passes its checks but responds to no request. `hanging`: allocation ids."""
     for name, group in row.task_groups.items():
         if found := hanging.intersection(group.placed_canaries):
             return Fail(

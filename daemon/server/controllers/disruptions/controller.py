@@ -88,7 +88,7 @@ class BudgetController(Controller):
         waiting = self._jobs.get(key)
         if after is None:
             if waiting is not None and waiting.evaluation.id == before.id:
-                # it was garbage-collected, and the next leader needs another one
+                # the evaluation was garbage-collected. Force a new one, by which the next leader can find the job
                 waiting.seen = None
             return
         has_run = after.snapshot_index > before.snapshot_index
@@ -116,7 +116,7 @@ class BudgetController(Controller):
             if seen != waiting.seen or now_ns - waiting.asked_ns >= _RESYNC_NS:
                 due.append((job, waiting, seen))
         if due:
-            # released clients cannot decode a new trigger
+            # an existing trigger is reused, because older clients could not decode a new one
             evaluations = tuple(context.evaluation(job, Trigger.ROLLING_UPDATE) for job, _, _ in due)
             await context.propose(EvalsUpsert(time_ns=now_ns, evaluations=evaluations))
         for _, waiting, seen in due:

@@ -46,6 +46,8 @@ MOVE = DesiredTransition(migrate=True)
 END = DesiredTransition(migrate=True, migrate_disable_placement=True)
 
 JobKey = tuple[str, str]
+#: a set of jobs that keeps the order of insertion.
+OrderedJobs = dict[JobKey, None]
 
 
 @dataclass
@@ -53,13 +55,13 @@ class Step:
     """What to do now. `jobs`: jobs of the marked allocations, in order; each needs an evaluation."""
 
     marks: dict[str, DesiredTransition] = field(default_factory=dict)
-    jobs: dict[JobKey, None] = field(default_factory=dict)
+    jobs: OrderedJobs = field(default_factory=dict)
     #: node id -> start of its drain, which is done.
     done: dict[str, int] = field(default_factory=dict)
     #: jobs that still run something on a node whose drain is done: their allocations no longer wait for room.
-    forced: dict[JobKey, None] = field(default_factory=dict)
+    forced: OrderedJobs = field(default_factory=dict)
     #: the same for a node whose deadline has passed, and whose drain still waits for a CSI plugin.
-    late: dict[JobKey, None] = field(default_factory=dict)
+    late: OrderedJobs = field(default_factory=dict)
     #: jobs with live allocations on draining nodes: their changes matter.
     concerned: set[JobKey] = field(default_factory=set)
     #: (job, group) whose allocations the disruption budget keeps from moving.
@@ -70,7 +72,11 @@ class Step:
     def mark(self, alloc: Allocation, transition: DesiredTransition) -> None:
         """Ask for one allocation to be moved."""
         self.marks[alloc.id] = transition
-        self.jobs[alloc.namespace, alloc.job_id] = None
+        _add_job_of(alloc, to=self.jobs)
+
+
+def _add_job_of(alloc: Allocation, *, to: OrderedJobs) -> None:
+    to[alloc.namespace, alloc.job_id] = None
 
 
 def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
@@ -87,14 +93,14 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
         if node.id in overdue:
             _force(state, node, live, result, now_ns)
         else:
-            _wait(state, node, live, paced, result, now_ns)
+            _drain_gradually(state, node, live, paced, result, now_ns)
         if plugins:
             # the drain lasts until the plugins have unmounted their volumes
             result.done.pop(node.id, None)
         if plugins and node.id in overdue:
             for alloc in live:
                 if alloc.desired_transition.migrate and not alloc.terminal:
-                    result.late[alloc.namespace, alloc.job_id] = None
+                    _add_job_of(alloc, to=result.late)
     for (key, name), drainable in paced.items():
         job = state.job(*key)
         if job is None:
@@ -108,7 +114,7 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
 
 
 def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
-    """What its drain has marked but not moved: it may stay if the drain is cancelled."""
+    """The ids of the allocations that a node's drain has marked but not moved. They may stay if it is cancelled."""
     if node.drain_strategy is None or state.feature_level < NodeDrain.newer["staying"]:
         return ()
     here = state.allocs_by_node(node.id)
@@ -121,16 +127,19 @@ def _needed_plugins(state: State, node: Node, live: list[Allocation], now_ns: in
     attachments = state.volumes.csi.attachments_on(node.id)
     if not attachments or drain is None or node.lost:
         return set()
-    deadline_ns = drain.started_at_ns if drain.deadline_ns < 0 else drain.force_deadline_ns
+    is_immediate = drain.deadline_ns < 0
+    deadline_ns = drain.started_at_ns if is_immediate else drain.force_deadline_ns
     if deadline_ns and now_ns >= deadline_ns + UNMOUNT_NS:
         return set()
     staying = {each.id for each in live if drain.ignore_system_jobs and _kind(state, each) == JobType.SYSTEM}
-    busy = {row.plugin_id for row in attachments if not any(each.alloc_id in staying for each in row.claims)}
+    unmounting_plugins = {
+        row.plugin_id for row in attachments if not any(each.alloc_id in staying for each in row.claims)
+    }
     found = set()
     for alloc in live:
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
-        if group is not None and not alloc.terminal and busy.intersection(group.csi_plugin_ids):
+        if group is not None and not alloc.terminal and unmounting_plugins.intersection(group.csi_plugin_ids):
             found.add(alloc.id)
     return found
 
@@ -152,7 +161,7 @@ def _force(state: State, node: Node, live: list[Allocation], result: Step, now_n
         if kind == JobType.SYSTEM and node.drain_strategy.ignore_system_jobs:
             continue
         _mark_once(alloc, _at_deadline(state, node, alloc, now_ns), result)
-        result.forced[alloc.namespace, alloc.job_id] = None
+        _add_job_of(alloc, to=result.forced)
     result.done[node.id] = node.drain_strategy.started_at_ns
 
 
@@ -171,7 +180,7 @@ def _shuts_down(node: Node) -> bool:
     return node.last_drain is not None and LEAVE_MARK in node.last_drain.meta
 
 
-def _wait(
+def _drain_gradually(
     state: State,
     node: Node,
     live: list[Allocation],
@@ -179,27 +188,10 @@ def _wait(
     result: Step,
     now_ns: int,
 ) -> None:
-    """Collect what the migrate blocks may move. When only system work is left, the drain is done."""
+    """Before the deadline: finish the drain, or add the node's service allocations to `paced`, by job and group."""
     assert node.drain_strategy is not None
-    system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
-    has_volumes = node.drain_strategy.move_volumes and state.volumes.to_drain(node.id)
-    immovable = _immovable_at_shutdown(state, node)
-    has_work_to_move = len(system) + len(immovable) != len(live) or has_volumes
-    if not has_work_to_move and not any(
-        _data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)
-    ):
-        leaving = [] if node.drain_strategy.ignore_system_jobs else system
-        needed = [alloc for alloc in leaving if _is_needed_by_routes(state, alloc, now_ns)]
-        for alloc in needed:
-            result.concerned.add((alloc.namespace, alloc.job_id))
-            result.waiting.append(((alloc.namespace, alloc.job_id), alloc.task_group))
-        if not needed:
-            for alloc in leaving:
-                _mark_once(alloc, MOVE, result)
-            for alloc in immovable:
-                result.forced[alloc.namespace, alloc.job_id] = None
-            result.done[node.id] = node.drain_strategy.started_at_ns
-            return
+    if _try_to_finish(state, node, live, result, now_ns):
+        return
     deadline = node.drain_strategy.force_deadline_ns
     if deadline:
         result.next_ns = min(result.next_ns or deadline, deadline)
@@ -210,6 +202,31 @@ def _wait(
             result.concerned.add(key)
             if not alloc.terminal:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+
+
+def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Step, now_ns: int) -> bool:
+    """If nothing else has to leave the node, mark its system jobs and end its drain. Returns whether it has ended."""
+    drain = node.drain_strategy
+    assert drain is not None
+    system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
+    has_volumes = drain.move_volumes and state.volumes.to_drain(node.id)
+    immovable = _immovable_at_shutdown(state, node)
+    has_work_to_move = len(system) + len(immovable) != len(live) or has_volumes
+    if has_work_to_move or any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)):
+        return False
+    leaving = [] if drain.ignore_system_jobs else system
+    if needed := [alloc for alloc in leaving if _is_needed_by_routes(state, alloc, now_ns)]:
+        for alloc in needed:
+            job_key = (alloc.namespace, alloc.job_id)
+            result.concerned.add(job_key)
+            result.waiting.append((job_key, alloc.task_group))
+        return False
+    for alloc in leaving:
+        _mark_once(alloc, MOVE, result)
+    for alloc in immovable:
+        _add_job_of(alloc, to=result.forced)
+    result.done[node.id] = drain.started_at_ns
+    return True
 
 
 def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
@@ -243,6 +260,7 @@ def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:
     budget = Budget(group_availability(state, job, group, Purpose.MOVE, now_ns))
     if (status := budget.status(alloc)) is None or not status.is_serving:
         return False
+    # leave the instances on draining nodes out of the budget
     for other in state.alloc_outlines(*job.key):
         node = state.node(other.node_id)
         is_leaving = node is not None and node.drain_strategy is not None
@@ -254,13 +272,13 @@ def _is_needed_by_routes(state: State, alloc: Allocation, now_ns: int) -> bool:
 
 def _data_is_awaited(state: State, alloc: Allocation) -> bool:
     """Whether its replacement takes over its disk and has not started yet."""
-    heir = state.alloc(alloc.next_allocation) if alloc.next_allocation else None
-    if heir is None or heir.terminal or heir.client_status != ClientStatus.PENDING:
+    replacement = state.alloc(alloc.next_allocation) if alloc.next_allocation else None
+    if replacement is None or replacement.terminal or replacement.client_status != ClientStatus.PENDING:
         return False
-    if any(task.started_at_ns for task in heir.task_states.values()):
-        return False  # it waits for a restart
-    job = state.job_version(heir.namespace, heir.job_id, heir.job_version)
-    group = job.group(heir.task_group) if job is not None else None
+    if any(task.started_at_ns for task in replacement.task_states.values()):
+        return False  # the replacement has run before, and is pending only for a restart
+    job = state.job_version(replacement.namespace, replacement.job_id, replacement.job_version)
+    group = job.group(replacement.task_group) if job is not None else None
     return group is not None and group.ephemeral_disk.migrate
 
 
@@ -270,7 +288,8 @@ def _pace(budget: Budget, job: Job, group: TaskGroup, drainable: list[Allocation
     marked = [alloc for alloc in drainable if alloc.desired_transition.migrate]
     unmarked = [alloc for alloc in drainable if not alloc.desired_transition.migrate]
     if rules.order == START_FIRST:
-        # such a move leaves no gap, but it may wait for the failing instances, so it must not hold up their moves
+        # failing instances move first. The moves of available instances may be waiting for them, and so do not
+        # count against max_parallel meanwhile
         failing = [alloc for alloc in unmarked if budget.status(alloc) is Availability.FAILING]
         if failing:
             marked = [alloc for alloc in marked if budget.status(alloc) is not Availability.AVAILABLE]

@@ -82,6 +82,12 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
     kept = yield from _last_failed(state, now_ns, ages)
     yield from _evaluations(state, now_ns, ages, {each.id for each in kept})
     yield from _jobs(state, now_ns, ages, {(each.namespace, each.job_id) for each in kept})
+    yield from _expired_failures_and_logs(state, now_ns)
+    yield from _deployments(state, now_ns, ages)
+    yield from _nodes(state, now_ns, ages)
+
+
+def _expired_failures_and_logs(state: State, now_ns: int) -> Step:
     day_ns = state.calendar.day_ns(now_ns)
     expired = [
         (each.namespace, each.job_id)
@@ -95,6 +101,9 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
     ]
     if unused:
         yield Collect(time_ns=now_ns, expired_logs=tuple(sorted(unused)[:JOBS_PER_WRITE]))
+
+
+def _deployments(state: State, now_ns: int, ages: Ages) -> Step:
     deployments: list[str] = []
     for checked, row in enumerate(list(state.deployments()), 1):
         if checked % _AT_ONCE == 0:
@@ -103,6 +112,9 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
             deployments.append(row.id)
     for start in range(0, len(deployments), IDS_PER_WRITE):
         yield Collect(time_ns=now_ns, deployments=tuple(deployments[start : start + IDS_PER_WRITE]))
+
+
+def _nodes(state: State, now_ns: int, ages: Ages) -> Step:
     nodes = tuple(
         node.id
         for node in state.nodes()
@@ -141,13 +153,13 @@ def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
     allocs: list[str] = []
     checked = 0
     for evaluation in list(state.evals()):
-        gone, its_allocs = _deletable_of(state, evaluation, now_ns, ages)
-        checked += 1 + len(its_allocs)
+        is_deletable, deletable_allocs = _deletable_of(state, evaluation, now_ns, ages)
+        checked += 1 + len(deletable_allocs)
         if checked >= _AT_ONCE:
             checked = 0
             yield None
-        allocs.extend(each for each in its_allocs if each not in kept)
-        if gone and kept.isdisjoint(its_allocs):
+        allocs.extend(each for each in deletable_allocs if each not in kept)
+        if is_deletable and kept.isdisjoint(deletable_allocs):
             evals.append(evaluation.id)
     ids = [(True, id_) for id_ in evals] + [(False, id_) for id_ in allocs]
     for start in range(0, len(ids), IDS_PER_WRITE):
@@ -161,8 +173,6 @@ def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
 
 def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> Step:
     """Delete jobs with all that belongs to them. An entry deletes at most IDS_PER_WRITE rows, or one job."""
-    part: list[tuple[str, str]] = []
-    rows = 0
     ended: list[Job] = []
     #: the jobs whose completion others rely on.
     needed: set[tuple[str, str]] = set()
@@ -175,21 +185,23 @@ def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> 
             needed |= {
                 (job.namespace, each.job) for group in job.task_groups for each in job.dependencies(group)
             }
+    batch: list[tuple[str, str]] = []
+    rows = 0
     for checked, job in enumerate(ended, 1):
         if checked % _AT_ONCE == 0:
             yield None
         if job.key in needed and not job.stop:
             continue
-        its_rows = sum(1 for _ in state.allocs_by_job(*job.key))
-        its_rows += sum(1 for _ in state.evals_by_job(*job.key))
-        if part and (rows + its_rows > IDS_PER_WRITE or len(part) == JOBS_PER_WRITE):
-            yield Collect(time_ns=now_ns, jobs=tuple(part))
-            part = []
+        job_rows = sum(1 for _ in state.allocs_by_job(*job.key))
+        job_rows += sum(1 for _ in state.evals_by_job(*job.key))
+        if batch and (rows + job_rows > IDS_PER_WRITE or len(batch) == JOBS_PER_WRITE):
+            yield Collect(time_ns=now_ns, jobs=tuple(batch))
+            batch = []
             rows = 0
-        part.append(job.key)
-        rows += its_rows
-    if part:
-        yield Collect(time_ns=now_ns, jobs=tuple(part))
+        batch.append(job.key)
+        rows += job_rows
+    if batch:
+        yield Collect(time_ns=now_ns, jobs=tuple(batch))
 
 
 def _deletable_of(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -> tuple[bool, list[str]]:
@@ -200,7 +212,7 @@ def _deletable_of(state: State, evaluation: Evaluation, now_ns: int, ages: Ages)
         return False, []
     job = state.job(evaluation.namespace, evaluation.job_id)
     if state.all_live(evaluation.namespace, evaluation.job_id):
-        # the usual case on a busy cluster; no row has to be created for it.
+        # a shortcut for the usual case: none of the job's allocations has ended, so they need not be listed
         has_allocs = next(state.allocs_by_eval(evaluation.id), None) is not None
         return not has_allocs, []
     allocs = list(state.allocs_by_eval(evaluation.id))
@@ -239,7 +251,7 @@ def _may_delete_alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: i
         return True
     group = job.group(alloc.task_group)
     if group is not None and group.once and alloc.client_status == ClientStatus.COMPLETE:
-        # without it, the group would run again
+        # without the record of its completed allocation, the group would run again
         return job.version - alloc.job_version >= VERSIONS_KEPT
     if group is not None and group.may_complete and not (alloc.server_terminal or alloc.next_allocation):
         return False
@@ -282,7 +294,7 @@ def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Age
         # as long as the job is unchanged, this deployment explains why nothing more of it is placed
         return False
     if job is not None and row.has_reverted(job) and now_ns - row.modify_time_ns < 24 * ages.deployment_ns:
-        # `job why` explains an automatic revert with it, also on the next day
+        # `job why` needs this deployment to explain the automatic revert, so it is kept longer
         return False
     allocs = state.allocs_by_job(row.namespace, row.job_id)
     return all(alloc.terminal for alloc in allocs if alloc.deployment_id == row.id)

@@ -50,7 +50,7 @@ class HeartbeatController(Controller):
         beat_s = max(HEARTBEAT_MIN_S, settings.min_heartbeat_ttl_s)
         self.heartbeats = Heartbeats(beat_s + max(HEARTBEAT_MIN_S, settings.heartbeat_grace_s), beat_s)
         self.arrivals = Arrivals()
-        self._holds = holds
+        self._choose_held = holds
         self._servers = servers
         self._agents = DuplicateAgents()
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
@@ -58,7 +58,7 @@ class HeartbeatController(Controller):
         #: silent nodes whose agents have time left to restart.
         self._excused: set[str] = set()
         #: node -> end of the time for its restart, which the log could not take when the agent stopped.
-        self._unstored: dict[str, int] = {}
+        self._unstored_restarts: dict[str, int] = {}
         #: the event loop's time at the end of the last pass.
         self._idle_since_s = math.inf
 
@@ -83,22 +83,31 @@ class HeartbeatController(Controller):
                 self.end_restart(before.id)
 
     def is_current(self, node_id: str, write: WriteId | None, now_s: float) -> bool:
-        """True when this agent is the node, see `DuplicateAgents`. If it is not, the real one must report all its work
-        again."""
-        may = self._agents.is_current(node_id, write, now_s, self.heartbeats.interval_s)
-        if not may:
+        """Whether the caller is the agent that counts as this node; see `DuplicateAgents`.
+
+        If the caller is a duplicate, the real agent must report all its work again.
+        """
+        is_real_agent = self._agents.is_current(node_id, write, now_s, self.heartbeats.interval_s)
+        if not is_real_agent:
             self._unverified.add(node_id)
-        return may
+        return is_real_agent
 
     def expect_back(self, departures: Iterable[Departure]) -> None:
-        """These nodes have lost their connections. One that uses another by now has sent a heartbeat over it."""
+        """Start the time to reconnect for nodes that have lost their connections.
+
+        A node is skipped if it has sent a later heartbeat, because then it has another connection already.
+        """
         now_s = self._context.clock.mono_s()
         for departure in departures:
             if self._agents.is_last(departure.node_id, departure.last):
                 self.heartbeats.leave(departure.node_id, now_s)
 
     async def begin_restart(self, node_id: str, *, is_stopping: bool) -> None:
-        """Store that a node's agent restarts. On a full disk, that is repeated before the node would be marked."""
+        """Store that a node's agent restarts.
+
+        If the log refuses the write for a stopping agent, as on a full disk, `_store_restarts` retries it before the
+        node would be marked as silent.
+        """
         now = self._context.clock.now_ns()
         grace_ns = int(self._settings.node_restart_grace_s * NS_PER_S) if is_stopping else 0
         try:
@@ -106,23 +115,23 @@ class HeartbeatController(Controller):
         except Unavailable:
             if not (is_stopping and self._context.is_leader()):
                 raise
-            self._unstored[node_id] = now + grace_ns
+            self._unstored_restarts[node_id] = now + grace_ns
 
     def end_restart(self, node_id: str) -> None:
         """A node's agent has returned."""
-        self._unstored.pop(node_id, None)
+        self._unstored_restarts.pop(node_id, None)
 
     async def _store_restarts(self, node_ids: list[str]) -> None:
         """Store the time that these silent nodes have left for restarts of which the log does not know yet."""
         for node_id in node_ids:
             now = self._context.clock.now_ns()
-            if (left_ns := self._unstored.get(node_id, now) - now) > 0:
+            if (left_ns := self._unstored_restarts.get(node_id, now) - now) > 0:
                 try:
                     await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=left_ns))
                 except EncampError:  # the log has reported the cause
                     self.heartbeats.beat(node_id, self._context.clock.mono_s())
                     continue
-            self._unstored.pop(node_id, None)
+            self._unstored_restarts.pop(node_id, None)
 
     def is_unverified(self, node_id: str) -> bool:
         """True when a node must register again, because its record did not come from the node."""
@@ -139,10 +148,7 @@ class HeartbeatController(Controller):
         loop = asyncio.get_running_loop()
         beats = self.heartbeats
         now_s = self._context.clock.mono_s()
-        silent = sum((server.last_contact_s or 0.0) > SILENT_S for server in self._servers())
-        self.arrivals.note_servers(silent, len(beats), now_s)
-        late_s = loop.time() - self._idle_since_s - 2 * INTERVAL_S
-        beats.credit(max(late_s, self.arrivals.excused_s(now_s, beats.interval_s)))
+        self._credit_delays(now_s, loop.time())
         state = self._context.state
         if (unheard := frozenset(beats.spared(now_s))) != state.unheard_nodes:
             state.unheard_nodes = unheard
@@ -153,6 +159,14 @@ class HeartbeatController(Controller):
         await self._mark_all(self._not_restarted(), "its agent has stopped and has not returned in time")
         self._idle_since_s = loop.time()
         return INTERVAL_S
+
+    def _credit_delays(self, now_s: float, loop_time_s: float) -> None:
+        """Give all nodes the time by which the event loop was late, or during which many nodes were connecting."""
+        silent_servers = sum((server.last_contact_s or 0.0) > SILENT_S for server in self._servers())
+        self.arrivals.note_servers(silent_servers, len(self.heartbeats), now_s)
+        late_s = loop_time_s - self._idle_since_s - 2 * INTERVAL_S
+        crowded_s = self.arrivals.excused_s(now_s, self.heartbeats.interval_s)
+        self.heartbeats.credit(max(late_s, crowded_s))
 
     def _not_restarted(self) -> list[str]:
         """Nodes that are excused no longer. Some of them may have returned."""
@@ -179,15 +193,16 @@ class HeartbeatController(Controller):
         excused: list[Node] = []
         for node_id in node_ids:
             node = context.state.node(node_id)
-            if node is None or node.status == NodeStatus.DOWN or node_id in self.heartbeats:
-                # the last condition: it sent a heartbeat while others were marked
+            if node is None or node.status == NodeStatus.DOWN:
                 continue
+            if node_id in self.heartbeats:
+                continue  # the node has sent a heartbeat while others were being marked
             if is_excused(node, now):
                 excused.append(node)
                 continue
             status = status_of_silent(context.state, node, now)
             if status == NodeStatus.DISCONNECTED:
-                # it is checked again after the same time of silence.
+                # restart the node's timer, so that it is checked again and can become down
                 self.heartbeats.beat(node_id, context.clock.mono_s())
             if node.status != status:
                 by_status.setdefault(status, []).append(node)
@@ -197,7 +212,7 @@ class HeartbeatController(Controller):
             await self._excuse(node, now)
 
     async def _excuse(self, node: Node, now: int) -> None:
-        """Wait for a restarting agent. Groups with a `disconnect` block do not wait with the others."""
+        """Leave a node unmarked while its agent restarts, but evaluate its jobs that have a `disconnect` block."""
         self._excused.add(node.id)
         evaluations = () if node.is_absent else evals.for_disconnect_blocks(self._context, node)
         if not evaluations or node.id in self.heartbeats:
@@ -210,7 +225,7 @@ class HeartbeatController(Controller):
             self.heartbeats.beat(node.id, self._context.clock.mono_s())
 
     async def _mark(self, nodes: list[Node], status: NodeStatus, reason: str, now: int) -> None:
-        held = self._holds(nodes, now)
+        held = self._choose_held(nodes, now)
         for node in nodes:
             log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
         try:

@@ -19,7 +19,10 @@ def replaced_jobs(state: State, request: JobRequest) -> tuple[str, ...]:
 
 
 def check_conflicts(submission: Submission) -> Iterable[str]:
-    """Refuse routes that other jobs have. A job that its namespace refuses learns nothing about them."""
+    """Refuse routes that other jobs have.
+
+    A job beyond its namespace's limits is refused anyway, and is not checked, so as not to reveal those routes.
+    """
     if submission.limits:
         return ()
     replaced = replaced_jobs(submission.state, submission.request)

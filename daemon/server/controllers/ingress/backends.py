@@ -76,7 +76,10 @@ class Backend(NamedTuple):
 
     @property
     def pool(self) -> str:
-        """The key of its upstreams. It changes with all that would make them wrong for Caddy's old configuration."""
+        """The key under which ingress nodes look up the upstreams.
+
+        It changes with the job, route or transport, so that an outdated Caddy configuration gets no unsuitable ones.
+        """
         claim = self.claim
         return hashlib.sha256(
             repr((claim.namespace, claim.job_id, claim.route.id, self.transport)).encode()
@@ -122,6 +125,7 @@ class _Instances:
         self._fallbacks: set[Upstream] = set()
         self._suspects: defaultdict[tuple[str, Transport, bool], list[Upstream]] = defaultdict(list)
         for alloc in state.allocs_by_job(*job.key, brief=True):
+            # an allocation that has ended on its node still counts while its services are registered
             if alloc.terminal and not (alloc.client_terminal and alloc.id in state.services.rows):
                 continue
             if not alloc.is_canary:
@@ -131,8 +135,8 @@ class _Instances:
     def _add(self, state: State, job: Job, alloc: Allocation) -> None:
         """Add an allocation to each of its routes: as a usable instance, a fallback or a suspect."""
         registered = state.services.of_alloc(alloc.id)
-        is_offered = bool(state.services.offered(alloc.id))
-        if not is_offered and state.feature_level < SUSPECTS_SINCE:
+        is_node_reachable = bool(state.services.offered(alloc.id))
+        if not is_node_reachable and state.feature_level < SUSPECTS_SINCE:
             return
         if not registered:
             return
@@ -141,15 +145,19 @@ class _Instances:
             return
         for task, service, label in group.routed:
             suffix = f"-{service.name}-{service.port_label}"
-            own = [
+            registrations = [
                 each
                 for each in registered
                 if each.task == task and each.id.endswith(suffix) and each.may_work
             ]
-            if not own or (upstream := _upstream(state, alloc, group, label)) is None:
+            if not registrations or (upstream := _upstream(state, alloc, group, label)) is None:
                 continue
-            is_usable = is_offered and own[0].is_usable
-            if is_usable and not alloc.is_canary and is_last_resort(state, version, group, alloc, own[0]):
+            is_usable = is_node_reachable and registrations[0].is_usable
+            if (
+                is_usable
+                and not alloc.is_canary
+                and is_last_resort(state, version, group, alloc, registrations[0])
+            ):
                 self._fallbacks.add(upstream)
             for route in service.routes:
                 kind = (_transport(job, group, route), route.strip_path)
@@ -175,17 +183,23 @@ class _Instances:
             suspects = tuple(sorted(self._suspects[route.id, transport, strip_path]))
             backend = Backend(claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects)
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
-        chosen = max(
-            choices,
-            key=lambda backend: (backend.is_served, backend.or_fallbacks().is_served, bool(backend.suspects)),
-        )
+        chosen = max(choices, key=_preference)
         as_declared = choices[0]
         has_canaries = any(upstream.is_canary for upstream in as_declared.upstreams)
         return chosen._replace(omits_canaries=has_canaries and chosen is not as_declared)
 
 
+def _preference(backend: Backend) -> tuple[bool, bool, bool]:
+    """A sort key: a backend with healthy instances is best, then one with fallbacks, then one with suspects."""
+    return backend.is_served, backend.or_fallbacks().is_served, bool(backend.suspects)
+
+
 def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -> None:
-    """Keep a route of an older version. It also comes before a redirect that has taken its place."""
+    """Keep a route of an older job version in `backends`.
+
+    If the new version has the route too, only its former protection is kept. Otherwise the old route is added, with
+    its successor's instances if it has none, and it replaces a redirect with the same id.
+    """
     route_id = old.claim.route.id
     if route_id in changes.new:
         if (current := backends.get(route_id)) is not None:
@@ -196,9 +210,9 @@ def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -
     claim = changes.old[route_id]
     successor = changes.successor(claim)
     if not old.or_fallbacks().is_served and successor is not None and successor.route.id in backends:
-        heir = backends[successor.route.id]
-        if heir.or_fallbacks().is_served or not old.suspects:
-            old = old.served_by(heir)
+        successor_backend = backends[successor.route.id]
+        if successor_backend.or_fallbacks().is_served or not old.suspects:
+            old = old.served_by(successor_backend)
     for route in changes.remains_of(claim):
         retained = old.with_route(route)._replace(is_retained=True)
         if route.id not in backends or backends[route.id].claim.redirect_to:
@@ -211,7 +225,11 @@ def _retain(backends: dict[str, Backend], changes: RouteChanges, old: Backend) -
 def _serve_meanwhile(
     backends: dict[str, Backend], changes: RouteChanges, claim: Claim, former: dict[str, Backend]
 ) -> None:
-    """Give a new route without instances those that had its requests before, or else those of its service."""
+    """Let instances of an older job version serve a new route until it has instances of its own.
+
+    They come from the old route that covered the same requests, or else from an old route of the same service.
+    `former`: the backends of the older version, by route.
+    """
     backend = backends.get(claim.route.id)
     if backend is None or backend.is_served or claim.route.id in changes.old:
         return
@@ -219,30 +237,37 @@ def _serve_meanwhile(
     covering = changes.covering(route)
     old = former.get(covering.route.id) if covering is not None else None
     if old is None:
-        related = [other for other in former.values() if changes.is_same_service(other.claim, claim)]
-        same_path = [other for other in related if other.claim.route.path == route.path]
-        if not related:
+        old = _of_same_service(former, changes, claim, route.path)
+        if old is None:
             return
-        old = (same_path or related)[0]
     elif not old.claim.route.strips_prefix:
         route = replace(route, strip_path=False)
     elif not route.is_protected:
-        # only the old route can strip its own prefix
+        # the old instances expect the old prefix to be stripped, so leave the requests to the old route
         del backends[route.id]
         return
     has_last_resort = backend.or_fallbacks().is_served or backend.suspects
     is_old_better = old.is_served or (old.suspects and not has_last_resort)
     if not is_old_better:
         return
-    guard = old.claim.route
+    protection = old.claim.route
     if covering is None:
         # under another host name or prefix, the protected paths of the old instances would be open
         for other in former.values():
             moved = replace(other.claim.route, host=route.host)
-            has_own_route = moved.id in changes.new and route.path == guard.path
+            has_own_route = moved.id in changes.new and route.path == protection.path
             if other.claim.service == old.claim.service and not has_own_route:
-                guard = with_former_protection(guard, other.claim.route)
-    backends[route.id] = backend.with_route(with_former_protection(route, guard)).served_by(old)
+                protection = with_former_protection(protection, other.claim.route)
+    backends[route.id] = backend.with_route(with_former_protection(route, protection)).served_by(old)
+
+
+def _of_same_service(
+    former: dict[str, Backend], changes: RouteChanges, claim: Claim, path: str
+) -> Backend | None:
+    """One of the former backends of the claim's service, preferably with this path."""
+    related = [other for other in former.values() if changes.is_same_service(other.claim, claim)]
+    same_path = [other for other in related if other.claim.route.path == path]
+    return next(iter(same_path or related), None)
 
 
 def by_route(state: State, backends: Iterable[Backend]) -> dict[str, Backend]:
@@ -291,7 +316,7 @@ def _handed_over(state: State, *rivals: Backend) -> Backend:
         return new
     if not new.claim.route.is_protected:
         return old
-    # only the new job may be allowed to read the variable of its `basic_auth`
+    # the old instances serve under the new job's claim, as the old job may lack access to the `basic_auth` variable
     return new.with_route(with_former_protection(new.claim.route, old.claim.route)).served_by(old)
 
 

@@ -111,28 +111,34 @@ class CertificateController(Controller):
         now_ns = self._context.clock.wall_ns()
         rows = view.certificates
         acme = view.settings.acme
-        own = self._signed_by_cluster()
+        cluster_signed = self._signed_by_cluster()
         root_ids = {}
-        for name in sorted(set(own.values())):
+        for name in sorted(set(cluster_signed.values())):
             authority = await self._authorities.ensure(name)
             root_ids[name] = authority.signing_root.id
-        ordered: set[str] = set()
+        acme_ids: set[str] = set()
         if acme is not None:
-            ordered = {f"{ACME}/{host}" for host, certificate in served.items() if certificate.wanted == ACME}
+            acme_ids = {
+                f"{ACME}/{host}" for host, certificate in served.items() if certificate.wanted == ACME
+            }
 
-        due = [(id_, name) for id_, name in own.items() if _must_sign(rows.get(id_), root_ids[name], now_ns)]
-        unused = (row for row in rows.values() if row.id not in own and row.id not in ordered)
+        to_sign = [
+            (id_, name)
+            for id_, name in cluster_signed.items()
+            if _must_sign(rows.get(id_), root_ids[name], now_ns)
+        ]
+        unused = (row for row in rows.values() if row.id not in cluster_signed and row.id not in acme_ids)
         deleted = sorted(row.id for row in unused if max(row.expires_ns, row.attempts.next_ns) < now_ns)
         copies = tuple(self._missing_copies(served.values(), rows, now_ns))
-        if due or deleted or copies:
-            issued = tuple(self._sign(id_, name, root_ids[name]) for id_, name in due[:_BATCH])
+        if to_sign or deleted or copies:
+            issued = tuple(self._sign(id_, name, root_ids[name]) for id_, name in to_sign[:_BATCH])
             await self._store(issued=issued + copies[:_BATCH], deleted=tuple(deleted))
             return 0
 
         if acme is not None and not self._context.state.volumes.writer.is_rehearsal:
-            ordered_rows = {id_: rows.get(id_) for id_ in sorted(ordered)}
-            self._refresh_renewal_info(ordered_rows.values(), acme, now_ns)
-            wait_s = self._start_orders(ordered_rows, acme, now_ns)
+            acme_rows = {id_: rows.get(id_) for id_ in sorted(acme_ids)}
+            self._refresh_renewal_info(acme_rows.values(), acme, now_ns)
+            wait_s = self._start_orders(acme_rows, acme, now_ns)
             if wait_s is not None:
                 return wait_s
         return _RECHECK_S if rows else None
@@ -181,7 +187,7 @@ class CertificateController(Controller):
         for at_ns, id_ in schedule:
             if at_ns > now_ns:
                 return min(_RECHECK_S, (at_ns - now_ns) / NS_PER_S)
-            if len(self._busy) >= _AT_ONCE or not self._is_served():
+            if len(self._busy) >= _AT_ONCE or not self._can_answer_challenges():
                 return 0.5
             self._busy.add(id_)
             self._scope.spawn(self._attempt(id_, acme), id_)
@@ -206,7 +212,7 @@ class CertificateController(Controller):
         self._renewal_info.note(rows, result.get("renewals", {}), self._context.clock.wall_ns())
         self.wake()
 
-    def _is_served(self) -> bool:
+    def _can_answer_challenges(self) -> bool:
         """Whether all working ingress nodes have loaded the response to challenges."""
         routes = self._routes
         reports = [
@@ -299,12 +305,15 @@ class CertificateController(Controller):
         tried = Attempts(
             orders=tried.orders + 1, next_ns=next_ns, problem=tried.problem if tried.orders else ""
         )
+        # record the order first, so that it counts for the backoff even if this leader fails
         await self._store(attempts={id_: tried})
         key, _ = self._new_key()
         result = await self._ask(request | {"step": "order", "account_key": self._account_key(), "key": key})
         if problem := result.get("problem"):
-            told_ns = now_ns() + int(min(result.get("retry_after_s", 0), _RETRY_AFTER_MAX_S) * NS_PER_S)
-            return replace(tried, problem=problem, next_ns=max(next_ns, told_ns))
+            retry_after_ns = now_ns() + int(
+                min(result.get("retry_after_s", 0), _RETRY_AFTER_MAX_S) * NS_PER_S
+            )
+            return replace(tried, problem=problem, next_ns=max(next_ns, retry_after_ns))
         try:
             new = checked(result["chain"], key)
         except InvalidInput as error:

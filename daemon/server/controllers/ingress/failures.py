@@ -47,7 +47,7 @@ def current_failure(
     instances = [f"{each.address}:{each.port}" for each in backend.upstreams]
     if stored is not None and not is_failing:
         has_recovered = any(rate.has_success and rate.errors < rate.requests for rate in rates)
-        # a correction must be able to become healthy without traffic, but the same version proves nothing
+        # without traffic no success is seen, so the failure also ends when a new version has replaced all instances
         is_replaced = job_version != stored.job_version and set(instances).isdisjoint(stored.instances)
         is_corrected = is_replaced and not is_deploying and not any(rate.errors for rate in rates)
         has_expired = now_ns > stored.time_ns + _KEPT_NS
@@ -61,7 +61,8 @@ def current_failure(
         if now_ns < stored.time_ns + _UPDATE_NS and not has_become_total:
             return stored
         if not set(instances).isdisjoint(stored.instances):
-            job_version = stored.job_version  # a correction may be on its way
+            # failing instances remain, so the failure is not attributed to a newer version, which may be the fix
+            job_version = stored.job_version
     return RouteFailure(
         text=f"{share:.0%} of the requests for {route_id} fail ({_cause(route_id, reports)})",
         is_total=is_total,
@@ -75,6 +76,7 @@ def _cause(route_id: str, reports: Sequence[IngressReport]) -> str:
     if any(rate.hangs for rate in _rates(route_id, reports)):
         return "they are waiting, and none of them gets a response"
     for report in reports:
+        # ingress nodes report their last error as "<seconds> s ago, <error>"
         age_s, _, error = report.errors.get(route_id, "").partition(" s ago, ")
         if age_s.isdecimal() and float(age_s) < _CAUSE_S and "no upstreams" not in error:
             return error[:200]

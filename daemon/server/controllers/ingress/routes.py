@@ -174,7 +174,7 @@ class RouteController(Controller):
         touched.update((row[0].namespace, row[0].job_id) for row in rows if row)
         self._stale_jobs.update(self._of_jobs.keys() & touched)
         if changes.keys_of("services"):
-            # the withdrawal of a suspected instance has no event
+            # `pairs_of` does not list the removal of a suspected instance, so all jobs that have one are refreshed
             self._stale_jobs.update(self._with_suspects)
 
     def _affects_config(self, changes: Changes) -> bool:
@@ -213,13 +213,17 @@ class RouteController(Controller):
             self._is_stale = False
             self.config_version = _version(self.config)
             self.on_config()
+        self._update_pools()
+        self.changed.notify()
+
+    def _update_pools(self) -> None:
+        """Derive the upstreams of each pool, and which pools have only suspected instances."""
         by_pool = {each.pool: self.backends[each.route.id] for each in self.config.frontends}
         self.pools = {pool: backend.targets for pool, backend in by_pool.items()}
         self.suspected = tuple(
             pool for pool, backend in by_pool.items() if backend.suspects and not backend.upstreams
         )
         self.pools_version = _version((self.pools, self.suspected))
-        self.changed.notify()
 
     def _of_ui(self) -> list[Backend]:
         """The backend of the web UI, which the servers serve, if it has a route."""
@@ -298,13 +302,14 @@ class RouteController(Controller):
                 raise InvalidInput(f"the certificate is not valid for {host}")
             if own.expires_ns <= self._context.clock.wall_ns():
                 raise InvalidInput("the certificate has expired")
-            return Served(path, path, own.pair, own.expires_ns, copy_id=copy_id)
+            return Served(wanted=path, source=path, pair=own.pair, expires_ns=own.expires_ns, copy_id=copy_id)
         except InvalidInput as error:
             problem = f"variable {path}: {error.message}"
         copy = self._stored(copy_id)
         if copy.pair is None:
             return Served(path, problem=problem)
-        return Served(path, path, copy.pair, copy.expires_ns, f"{problem}; the previous one stays in use")
+        problem += "; the previous one stays in use"
+        return Served(wanted=path, source=path, pair=copy.pair, expires_ns=copy.expires_ns, problem=problem)
 
     def _certificate(self, claim: Claim) -> Served:
         """The best certificate that there is for a route: from its variable, from ACME, or from the cluster."""
@@ -389,7 +394,7 @@ class RouteController(Controller):
 
     @property
     def is_new(self) -> bool:
-        """Nodes may not have found this leader yet."""
+        """Whether this leader was elected so recently that ingress nodes may not have found it yet."""
         return self._context.clock.mono_s() < self._began_s + 2 * _LATE_S
 
     def nodes(self) -> list[tuple[Node, IngressReport | None]]:

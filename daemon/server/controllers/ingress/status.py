@@ -228,7 +228,7 @@ class Status:
             )
         if route.sticky or not route.redirect_http:
             for name, report in self._reports:
-                if report.public_ports is None:
+                if report.public_ports is None:  # only nodes of version 0.4 omit them
                     yield f"ingress node {name} ignores sticky and redirect_http; upgrade it"
         if f"{route.path}/" == CHALLENGE_PATH and self._view.settings.acme is not None:
             others = (backend.claim.route for backend in self._routes.backends.values())
@@ -281,6 +281,7 @@ class Status:
         if backends and not self._routes.is_new and not approved:
             yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
         for node in approved:
+            # `_node` describes a lost node as "it is <status>"
             is_lost = node.problem.startswith("it is ")
             if backends and node.problem and not is_lost:
                 yield Alert(
@@ -348,14 +349,14 @@ class Status:
         return self.certificate_fault(claim.route)
 
     def certificate_fault(self, route: Route) -> str:
-        """Why clients reject it, as the end of a sentence about the route; "" if they have no reason."""
+        """Why clients reject the route's certificate, as the end of a sentence about the route, or ""."""
         if route.tls == NO_TLS:
             return ""
         served = self._routes.served[route.host]
-        is_replaced = served.source != served.wanted and bool(served.problem)
-        if 0 < served.expires_ns < self._now_ns or (is_replaced and "expired" in served.problem):
+        uses_fallback = served.source != served.wanted and bool(served.problem)
+        if 0 < served.expires_ns < self._now_ns or (uses_fallback and "expired" in served.problem):
             return "has an expired certificate"
-        if is_replaced and served.source != ACME:
+        if uses_fallback and served.source != ACME:
             return "lacks its own certificate, so clients reject it"
         for name, report in self._reports:
             if report.errors.get(route.id) == REJECTED_CERTIFICATE:
@@ -363,7 +364,7 @@ class Status:
         return ""
 
     def _is_wanted(self, claim: Claim, health: Assessment) -> bool:
-        """Whether the route should have an instance now. One that a deployment adds has none until it is through."""
+        """Whether the route should have an instance now. A deployment in progress may add a route that has none yet."""
         job = self._state.job(claim.namespace, claim.job_id)
         if job is None or job.running_group(claim.group) is None:
             return False

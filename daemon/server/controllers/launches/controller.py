@@ -79,7 +79,10 @@ class LaunchController(Controller):
                     self._to_replan.append(job.key)
 
     def _may_be_wrong(self, job: Job) -> bool:
-        """True when a clock that was ahead may have planned it: its last launch is in the future, or only planned."""
+        """Whether the job's next launch may have been planned by a clock that was ahead.
+
+        That is possible if the stored time of its last launch is in the future, or belongs to no recorded launch.
+        """
         row = self._context.state.launches(*job.key)
         if row is None:
             return False

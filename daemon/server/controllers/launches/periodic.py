@@ -67,18 +67,18 @@ def due(job: Job, row: Launches | None, now_ns: int) -> list[Due]:
     first = next_ns(job, row, now_ns)
     if not first or first > now_ns or job.periodic is None:
         return []
-    moments, after = _moments(job, first, now_ns)
+    moments, upcoming_ns = _moments(job, first, now_ns)
     latest = moments[-1]
     if len(moments) == 1 and now_ns - latest <= LATE_NS:
-        return [Due(latest, after)]
+        return [Due(latest, upcoming_ns)]
     missed = job.periodic.missed
     if missed == "all":
         chosen = moments[-CATCH_UP_MAX:]
-        follow = [*chosen[1:], after]
-        return [Due(moment, later) for moment, later in zip(chosen, follow, strict=True)]
+        successors = [*chosen[1:], upcoming_ns]
+        return [Due(moment, later) for moment, later in zip(chosen, successors, strict=True)]
     if missed == "skip" and now_ns - latest > LATE_NS:
-        return [Due(latest, after, skip=f'{_many(len(moments))} missed, and missed is "skip"')]
-    return [Due(latest, after)]
+        return [Due(latest, upcoming_ns, skip=f'{_many(len(moments))} missed, and missed is "skip"')]
+    return [Due(latest, upcoming_ns)]
 
 
 def _moments(job: Job, first: int, now_ns: int) -> tuple[list[int], int]:

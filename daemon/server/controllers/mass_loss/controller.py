@@ -49,12 +49,12 @@ class MassLossController(Controller):
     def holds(self, nodes: Sequence[Node], now_ns: int) -> set[str]:
         """The ids of those among these silent nodes whose work is not replaced yet."""
         state = self._context.state
-        known = {node.id for node in nodes if node.held}
+        already_held = {node.id for node in nodes if node.held}
         if not self._share or state.feature_level < NodeStatusUpdate.newer["held"]:
-            return known
-        fresh = sorted(node.id for node in nodes if not node.lost)
+            return already_held
+        newly_lost = sorted(node.id for node in nodes if not node.lost)
         replaced_at_once = headroom(losses(state.nodes(), now_ns), self._share)
-        return known.union(fresh[replaced_at_once:])
+        return already_held.union(newly_lost[replaced_at_once:])
 
     # ---- following the state ----
 
@@ -77,7 +77,7 @@ class MassLossController(Controller):
                 is_back = after is not None and not after.lost
                 if is_back:
                     self._released_ns.append(before.released_at_ns)
-        # otherwise the timer is enough: each pass goes over all nodes, and thousands may return one by one
+        # wake only when a mass loss begins or ends: each pass reads all nodes, and thousands may return one by one
         if was_active != bool(self._held):
             self.wake()
 
@@ -103,7 +103,8 @@ class MassLossController(Controller):
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         lost = losses(state.nodes(), now_ns)
-        # otherwise the first nodes that return would make those due that are about to return, too
+        # released nodes that have returned still count against the rate limit. Otherwise each return would
+        # release another node, which is probably about to return too
         self._released_ns = [at_ns for at_ns in self._released_ns if at_ns > now_ns - MINUTE_NS]
         lost = replace(lost, released=tuple(sorted((*lost.released, *self._released_ns))))
         times = release_times(lost, self._share, now_ns)

@@ -54,8 +54,8 @@ class RolloutController(Controller):
                 step = next_step(row, own, own_step(state, row), others)
             else:
                 step = Step(Phase.FAILED, "this region was renamed")
-            if step != (row.phase, row.description):
-                # the rollout was replaced while the others were asked
+            if step != Step(row.phase, row.description):
+                # a conflict means that the rollout was replaced while the other regions were being asked
                 with suppress(Conflict):
                     await advance(self._context, row, step)
         return POLL_S if rows else None

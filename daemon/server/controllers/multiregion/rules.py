@@ -23,7 +23,7 @@ class Step(NamedTuple):
 
 
 def own_step(state: State, row: Rollout) -> Step:
-    """How far this region is by itself."""
+    """This region's phase, regardless of the others. BLOCKED means that the job is deployed here."""
     if row.phase is Phase.PENDING:
         return Step(Phase.PENDING)
     job = state.job(*row.key)
@@ -53,7 +53,8 @@ def next_step(row: Rollout, region: str, own: Step, others: Mapping[str, str]) -
     strategy = row.multiregion.strategy
     before = names[: names.index(region)]
     rest = [name for name in names if name != region]
-    # by `on_failure`: the regions whose failure fails this one. By default the earlier ones, until this is deployed
+    # `on_failure` chooses the regions whose failure also fails this region. If it is not set, those are the
+    # earlier regions, but only until this region has deployed the job (BLOCKED)
     by_default = () if own.phase is Phase.BLOCKED else before
     decisive: dict[str, Sequence[str]] = {"fail_all": rest, "fail_local": (), "": by_default}
     if failed := [name for name in decisive[strategy.on_failure] if others[name] == Phase.FAILED]:

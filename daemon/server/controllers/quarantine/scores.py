@@ -101,7 +101,7 @@ class FailureScores:
     def forget_node(self, node_id: str) -> None:
         """Forget the failures on a node. The same jobs then count more against the other nodes."""
         for job, tally in self._nodes.pop(node_id, {}).items():
-            self._unlist(job, node_id, tally)
+            self._subtract_from_job(job, node_id, tally)
             if job in self._jobs:
                 self._touched.update(self._jobs[job].nodes)
 
@@ -112,7 +112,7 @@ class FailureScores:
         for node_id in self._unpruned[-PRUNED_AT_ONCE:]:
             tallies = self._nodes.get(node_id, {})
             for job in [job for job, tally in tallies.items() if self._faded(tally, now_ns) < FADED]:
-                self._unlist(job, node_id, tallies.pop(job))
+                self._subtract_from_job(job, node_id, tallies.pop(job))
             if not tallies:
                 self._nodes.pop(node_id, None)
         del self._unpruned[-PRUNED_AT_ONCE:]
@@ -150,7 +150,7 @@ class FailureScores:
     def _faded(self, tally: Tally, now_ns: int) -> float:
         return tally.faded(now_ns, self.half_life_ns)
 
-    def _unlist(self, job: JobKey, node_id: str, tally: Tally) -> None:
+    def _subtract_from_job(self, job: JobKey, node_id: str, tally: Tally) -> None:
         of_job = self._jobs[job]
         of_job.nodes.discard(node_id)
         of_job.total.add(-tally.score, tally.at_ns, self.half_life_ns)

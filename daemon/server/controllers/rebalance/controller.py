@@ -121,7 +121,7 @@ class RebalanceController(Controller):
                 begin=tuple(decided.begin),
                 ended=decided.ended,
                 failure=decided.failure,
-                # released clients cannot decode a new trigger
+                # an existing trigger is reused, because older clients could not decode a new one
                 evaluations=tuple(
                     context.evaluation(job, Trigger.ALLOC_STOP) for job in jobs if job is not None
                 ),

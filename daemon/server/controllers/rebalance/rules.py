@@ -51,7 +51,11 @@ class Step:
     begin: list[Move] = field(default_factory=list)
     ended: dict[str, str] = field(default_factory=dict)
     failure: str = ""
+    #: a set that keeps the order of insertion.
     jobs: dict[tuple[str, str], None] = field(default_factory=dict)
+
+    def evaluate_job_of(self, alloc: Allocation) -> None:
+        self.jobs[alloc.namespace, alloc.job_id] = None
 
 
 def step(state: State, row: Rebalance, now_ns: int) -> Step:
@@ -73,8 +77,8 @@ def step(state: State, row: Rebalance, now_ns: int) -> Step:
         else:
             result.ended[alloc_id] = row.status
         if not old.terminal:
-            # stops a replacement that was started first
-            result.jobs[old.namespace, old.job_id] = None
+            # the old allocation stays, so the scheduler must stop any replacement that it has started beside it
+            result.evaluate_job_of(old)
     if reason := _halt_reason(state, row, now_ns):
         result.ended |= {move.alloc_id: reason for move in row.moves if move.alloc_id not in row.begun}
     elif not result.ended:
@@ -155,32 +159,32 @@ def _begin(state: State, row: Rebalance, now_ns: int, result: Step) -> None:
     moving_groups = {
         (each.namespace, each.job_id, each.task_group) for each in allocs if each and each.id in row.begun
     }
-    groups: dict[tuple[str, str, str], Movable] = {}
-    source_nodes: set[str] = set()
+    movable_by_group: dict[tuple[str, str, str], Movable] = {}
+    earlier_source_nodes: set[str] = set()
     for move, alloc in zip(moves, allocs, strict=True):
         if len(row.begun) + len(result.begin) >= AT_ONCE:
             return
-        waits = move.alloc_id in row.begun or move.node_id in source_nodes
-        source_nodes.add(alloc.node_id if alloc is not None else "")
-        if waits:
+        waits_for_room = move.node_id in earlier_source_nodes
+        earlier_source_nodes.add(alloc.node_id if alloc is not None else "")
+        if move.alloc_id in row.begun or waits_for_room:
             continue
         job = state.job(alloc.namespace, alloc.job_id) if alloc is not None else None
         if alloc is None or job is None or _is_obsolete(move, alloc):
             result.ended[move.alloc_id] = MoveOutcome.CHANGED.value
             continue
-        key = (*job.key, alloc.task_group)
-        if key not in groups:
+        group_key = (*job.key, alloc.task_group)
+        if group_key not in movable_by_group:
             live = live_by_group(state, job)[alloc.task_group]
-            groups[key] = movable(state, job, live, now_ns, is_automatic=row.is_automatic)
-        allowance = groups[key]
-        if allowance.at_once and any(each.id == alloc.id for each in allowance.allocs):
-            groups[key] = allowance._replace(at_once=allowance.at_once - 1)
-            moving_groups.add(key)
+            movable_by_group[group_key] = movable(state, job, live, now_ns, is_automatic=row.is_automatic)
+        movable_now = movable_by_group[group_key]
+        if movable_now.at_once and any(each.id == alloc.id for each in movable_now.allocs):
+            movable_by_group[group_key] = movable_now._replace(at_once=movable_now.at_once - 1)
+            moving_groups.add(group_key)
             result.begin.append(move)
-            result.jobs[job.key] = None
-        elif key not in moving_groups:
+            result.evaluate_job_of(alloc)
+        elif group_key not in moving_groups:
             # no move of its group is under way, so waiting would not help
-            result.ended[alloc.id] = allowance.reason
+            result.ended[alloc.id] = movable_now.reason
 
 
 def _is_obsolete(move: Move, alloc: Allocation) -> bool:

@@ -108,11 +108,11 @@ class VolumeController(Controller):
         self.progress = {key: value for key, value in self.progress.items() if key in current}
         self._unidentified = {each.node_id for each in volumes if not (each.identity or each.copy_of)}
         waits = [await self._release_room()]
-        # one that pauses takes the others of its application along, so it goes first
+        # a backup with `stop_tasks` includes the application's other volumes, so it must begin before their own
         pausing_first = sorted(volumes, key=lambda volume: not (volume.backup and volume.backup.stop_tasks))
         for listed in pausing_first:
             if listed.backup is not None:
-                # so that it is listed, and its password is in a saved state, before its first backup
+                # create the repository's record early, so that state snapshots have its password before it has data
                 await self._repositories.ensure(repository_of(listed, listed.backup.target))
             if (volume := state.volumes.get(*listed.key)) is not None:
                 waits.append(await self._advance(volume))
@@ -129,7 +129,7 @@ class VolumeController(Controller):
         wall_ns = self._context.clock.wall_ns()
         if volume.step:
             if why := rules.obstacle(state, volume):
-                await self.end_step(volume, None, why)
+                await self.end_step(volume, step=None, error=why)
             elif volume.step is Step.WAIT and not volume.copy_of:
                 await self._stop_users(volume)
             return _BUSY_S
@@ -146,7 +146,7 @@ class VolumeController(Controller):
             return None
         if due_ns > wall_ns:
             return min(_IDLE_S, (due_ns - wall_ns) / NS_PER_S)
-        await self._scheduled(volume)
+        await self._begin_scheduled_backup(volume)
         return _IDLE_S
 
     async def _release_room(self) -> float | None:
@@ -179,7 +179,10 @@ class VolumeController(Controller):
         return (await self._context.propose(command)).index
 
     async def _identify(self, volume: DynamicVolume) -> bool:
-        """Give an older volume the identity of its directory. Returns whether the record has changed."""
+        """Ask the node to adopt the directory of a volume that has no identity yet. Returns whether it has acted.
+
+        If the latest backups contain data, an empty directory is not adopted, because it may be a bare mount point.
+        """
         context = self._context
         state = self._context.state
         if volume.status != READY or not lacks_identity(state, volume) or out_of_reach(state, volume):
@@ -204,7 +207,7 @@ class VolumeController(Controller):
         last = volume.operation
         if last is not None and (last.error or last.performer):
             return False
-        operation = replace(self._on_own_node(volume, LISTING, (Step.LIST,)), repository=repository)
+        operation = replace(self._new_local_operation(volume, LISTING, (Step.LIST,)), repository=repository)
         await self.begin((replace(volume, operation=operation),))
         return True
 
@@ -226,14 +229,14 @@ class VolumeController(Controller):
         if blocking:
             return
         if why := self.planner().why_not_now(records):
-            await self.end_step(volume, None, why)
+            await self.end_step(volume, step=None, error=why)
         elif why := unmet_dependency(state, records, now_ns):
             if now_ns - operation.modify_time_ns >= _DEPENDENCY_WAIT_NS:
-                await self.end_step(volume, None, why)
+                await self.end_step(volume, step=None, error=why)
         elif await self._grants.grant(users):
             await self.end_step(volume, Step.WAIT, is_granted=True)
 
-    async def _scheduled(self, volume: DynamicVolume) -> None:
+    async def _begin_scheduled_backup(self, volume: DynamicVolume) -> None:
         """Begin a scheduled backup. One that cannot begin stays due, and its repository says why."""
         assert volume.backup is not None
         try:
@@ -294,7 +297,9 @@ class VolumeController(Controller):
             )
         return [volume]
 
-    def _on_own_node(self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]) -> VolumeOperation:
+    def _new_local_operation(
+        self, volume: DynamicVolume, kind: str, steps: tuple[Step, ...]
+    ) -> VolumeOperation:
         context = self._context
         return VolumeOperation(
             id=context.ids.new(),
@@ -311,7 +316,7 @@ class VolumeController(Controller):
         state = self._context.state
         first = volumes[0]
         state.volumes.writer.require_real("takes no backups")
-        operation = self._on_own_node(first, BACKUP, rules.backup_steps(state, volumes))
+        operation = self._new_local_operation(first, BACKUP, rules.backup_steps(state, volumes))
         operation = replace(operation, is_scheduled=is_scheduled and state.feature_level >= BUDGET_SINCE)
         records = []
         for volume in volumes:
@@ -343,7 +348,7 @@ class VolumeController(Controller):
         assert operation is not None
         records = context.state.volumes.in_operation(operation.id)
         if records and not error and step in (Step.RESTORE, Step.STOP, Step.SYNC):
-            # until the switch, the users can simply go on where they are
+            # check the destination again: until the switch to the copy, the jobs can still stay on their old node
             error = self.planner().why_not_now(records)
         if error:
             log.warning(
@@ -368,7 +373,7 @@ class VolumeController(Controller):
     ) -> tuple[Evaluation, ...]:
         """Evaluations of the `stopped` jobs, and of all that may use these volumes.
 
-        Today's users are not enough: a plan that is on its way may add one before the entry stops them.
+        The current users are not enough: the scheduler may place another one before this log entry is applied.
         """
         state = self._context.state
         ids = {each.id for each in records}

@@ -60,10 +60,12 @@ def successor(state: State, volume: DynamicVolume) -> DynamicVolume | None:
     """The copy to which the data went, perhaps through several moves and restores that the state does not know."""
     if volume.state != UNAVAILABLE or volume.copy_of or volume.step:
         return None
-    # by the error with which a node points to each of them
-    copies = {outdated(other.place): other for other in state.volumes.all() if other.is_copy_of(volume)}
+    # a node reports a superseded directory with the error `outdated(<new place>)`; follow the chain of these errors
+    copies_by_error = {
+        outdated(other.place): other for other in state.volumes.all() if other.is_copy_of(volume)
+    }
     message = volume.state_description
-    while (copy := copies.pop(message, None)) is not None:
+    while (copy := copies_by_error.pop(message, None)) is not None:
         if copy.is_found and copy.state == READY:
             return copy
         message = outdated(copy.superseded_by) if copy.superseded_by else copy.state_description

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 import numpy as np
 from msgspec.structs import replace
@@ -49,6 +50,9 @@ from daemon.server.controllers.volumes.placement import (
 )
 from daemon.state.state import State
 
+if TYPE_CHECKING:
+    from daemon.scheduler.explain.nearest import Shortfall
+
 NO_RESTIC = "restic is not installed there; install it, and restart the agent"
 
 
@@ -66,31 +70,36 @@ class Slot:
 
 def _slots(state: State, namespace: str, node_id: str) -> Iterator[Slot]:
     """The slots of a namespace on a node: those of its live allocations, and those of its bindings."""
-    places = {
-        (each.job_id, each.task_group, each.index)
-        for each in state.allocs_by_node(node_id)
-        if each.namespace == namespace and not each.terminal
+    slot_keys = {
+        (alloc.job_id, alloc.task_group, alloc.index)
+        for alloc in state.allocs_by_node(node_id)
+        if alloc.namespace == namespace and not alloc.terminal
     }
     for row in state.table("bindings").values():
         if row.namespace == namespace:
-            places |= {
-                (row.job_id, each.group, each.index) for each in row.bindings if each.node_id == node_id
-            }
-    for job_id, name, index in sorted(places):
+            on_node = (binding for binding in row.bindings if binding.node_id == node_id)
+            slot_keys.update((row.job_id, binding.group, binding.index) for binding in on_node)
+    for job_id, group_name, index in sorted(slot_keys):
         job = state.job(namespace, job_id)
-        if job is not None and (group := job.group(name)) is not None:
-            asked = list(state.volumes.asked_for(job, group, node_id, index))
-            written = {volume.name for request, volume in asked if not request.read_only}
-            bound = bindings_in_force(job, group, state.volumes.bindings(*job.key))
-            has_paths = any((each.index, each.volume, each.node_id) == (index, "", node_id) for each in bound)
-            yield Slot(
-                job,
-                group,
-                index,
-                {request.name: volume.name for request, volume in asked},
-                has_paths,
-                written,
-            )
+        if job is not None and (group := job.group(group_name)) is not None:
+            yield _slot(state, job, group, index, node_id)
+
+
+def _slot(state: State, job: Job, group: TaskGroup, index: int, node_id: str) -> Slot:
+    requested = list(state.volumes.asked_for(job, group, node_id, index))
+    bindings = bindings_in_force(job, group, state.volumes.bindings(*job.key))
+    # a binding without a volume name stands for data in host paths
+    to_host_paths = (binding for binding in bindings if not binding.volume)
+    return Slot(
+        job=job,
+        group=group,
+        index=index,
+        volumes={request.name: volume.name for request, volume in requested},
+        has_host_paths=any(
+            binding.index == index and binding.node_id == node_id for binding in to_host_paths
+        ),
+        written={volume.name for request, volume in requested if not request.read_only},
+    )
 
 
 def together(state: State, volume: DynamicVolume) -> tuple[list[DynamicVolume], list[Slot]]:
@@ -121,25 +130,25 @@ def _of_purged_jobs(state: State, volume: DynamicVolume) -> set[str]:
 
 
 def _linked(
-    state: State, volume: DynamicVolume, waiting: list[Slot], names_of: Callable[[Slot], set[str]]
+    state: State, volume: DynamicVolume, candidates: list[Slot], names_of: Callable[[Slot], set[str]]
 ) -> tuple[list[DynamicVolume], list[Slot]]:
     """The volumes and slots that are connected with a volume, which comes first, by sharing or by `colocate`.
 
-    `waiting`: the slots to consider. `names_of`: the volumes of a slot that count.
+    `candidates`: the slots to consider. `names_of`: the volumes of a slot that count.
     """
     names = {volume.name}
     slots: list[Slot] = []
     while True:
         colocated = {slot.job.id for slot in slots if slot.job.colocate}
-        reached = [slot for slot in waiting if slot.job.id in colocated or names & names_of(slot)]
+        reached = [slot for slot in candidates if slot.job.id in colocated or names & names_of(slot)]
         if not reached:
             break
         slots += reached
-        waiting = [slot for slot in waiting if slot not in reached]
+        candidates = [slot for slot in candidates if slot not in reached]
         for slot in reached:
             names |= names_of(slot)
     if not slots:
-        used_by_others = {name for slot in waiting for name in names_of(slot)}
+        used_by_others = {name for slot in candidates for name in names_of(slot)}
         names |= _of_purged_jobs(state, volume) - used_by_others
     volumes = [volume]
     for name in sorted(names - {volume.name}):
@@ -246,7 +255,10 @@ class Planner:
     def _restoring_node(
         self, volumes: Sequence[DynamicVolume], node: Node | None, *, is_away: bool, force: bool
     ) -> Node:
-        """The node to restore on: their own, unless it is away or another is wanted. Raises: Conflict."""
+        """The node to restore on: that of the volumes, unless it is unreachable or another is chosen.
+
+        `node`: the user's choice, if any. `is_away`: the node of the volumes is unreachable. Raises: Conflict.
+        """
         first = volumes[0]
         linked, slots = together(self.state, first)
         new_home = self._new_home(first, slots) if force else None
@@ -258,9 +270,9 @@ class Planner:
                 raise Conflict(f'volume "{first.name}" cannot be restored on node {node.name}: {NO_RESTIC}')
             return node
         if not is_away and node != new_home:
-            if left := next((each for each in linked if each not in volumes), None):
+            if left_behind := next((each for each in linked if each not in volumes), None):
                 raise Conflict(
-                    f'volume "{first.name}" must stay on one node with "{left.name}"; restore it without '
+                    f'volume "{first.name}" must stay on one node with "{left_behind.name}"; restore it without '
                     "-node, and then use `encamp volume move`"
                 )
             _require_no_host_paths(slots)
@@ -302,8 +314,8 @@ class Planner:
         if new := {each.name for each in linked} - {each.name for each in volumes}:
             return f'its job has begun to use the volume "{min(new)}" too; try again'
         with self._without_reserved(slots, operation.id):
-            lacks = self._lacks(slots)
-            why = next(lacks(self.fleet.row_of[node.id]), "")
+            find_obstacles = self._obstacle_finder(slots)
+            why = next(find_obstacles(self.fleet.row_of[node.id]), "")
         if why or not node.ready:
             return f"node {node.name} can no longer take it: {why or 'it takes no new work'}"
         return self._over_quota(volumes)
@@ -361,7 +373,7 @@ class Planner:
         for volume in volumes:
             copy_id = self.new_id()
             copy = replace(
-                _wanted_on(volume, node),
+                _empty_copy_on(volume, node),
                 id=copy_id,
                 directory=copy_id,
                 name=f"{volume.name}.incoming-{copy_id[:8]}",
@@ -386,29 +398,30 @@ class Planner:
         space = self.state.scopes.namespace(first.namespace)
         assert space is not None
 
-        def refusal(node: Node, lacks: Callable[[int], Iterator[str]]) -> str:
+        def refusal(node: Node, find_obstacles: Callable[[int], Iterator[str]]) -> str:
             """The first reason against a node, or ""."""
             if why := pool_refusal(space, node.node_pool):
                 return why
             for volume in volumes:
                 if wanted:
-                    copy = replace(_wanted_on(volume, node), constraints=())
+                    # a node that the user has named need not meet the volume's constraints, nor be in its pool
+                    copy = replace(_empty_copy_on(volume, node), constraints=())
                 else:
-                    copy = replace(_wanted_on(volume, node), node_id="", node_pool=volume.node_pool)
+                    copy = replace(_empty_copy_on(volume, node), node_id="", node_pool=volume.node_pool)
                 if why := why_not(node, copy, others.of(node.id)):
                     return why
             if why := too_old(node):
                 return why
             if needs_restic and RESTIC_ATTRIBUTE not in node.attributes:
                 return NO_RESTIC
-            return next(lacks(self.fleet.row_of[node.id]), "")
+            return next(find_obstacles(self.fleet.row_of[node.id]), "")
 
         nodes = [wanted] if wanted else [each for each in self.state.nodes() if each.id != first.node_id]
         counts: Counter[str] = Counter()
         with self._without_reserved(slots):
-            lacks = self._lacks(slots)
+            find_obstacles = self._obstacle_finder(slots)
             for node in sorted(nodes, key=lambda node: (_crowding(first, others.of(node.id)), node.id)):
-                why = refusal(node, lacks)
+                why = refusal(node, find_obstacles)
                 if not why:
                     return node
                 counts[why] += 1
@@ -420,37 +433,42 @@ class Planner:
             f'no other node can take volume "{first.name}": {whys or "the cluster has none"}{hint}'
         )
 
-    def _lacks(self, slots: Sequence[Slot]) -> Callable[[int], Iterator[str]]:
-        """A function that says for a row of the fleet why these slots could not run there, even with their volumes."""
+    def _shortfall(self, slot: Slot) -> Shortfall:
+        """Ask the scheduler what nodes lack for a slot's group, ignoring its bindings and its dynamic volumes."""
         from daemon.scheduler.explain.nearest import Shortfall
         from daemon.scheduler.place import Placer  # only workers need it otherwise
 
+        job = slot.job
+        # nothing is placed, so the evaluation, the seed and the ids are placeholders
+        evaluation = Evaluation(
+            id="",
+            namespace=job.namespace,
+            job_id=job.id,
+            type=job.type.value,
+            triggered_by=Trigger.NODE_DRAIN,
+        )
+        input_ = replace(eval_input(self.state, evaluation, self.now_ns, seed=0, attempt=1), bindings=())
+        other_volumes = {
+            label: each for label, each in slot.group.volumes.items() if label not in slot.volumes
+        }
+        placer = Placer(input_, job, self.fleet, Ids(seed=0, eval_id="", attempt=1))
+        return Shortfall(placer.view(replace(slot.group, volumes=other_volumes)))
+
+    def _obstacle_finder(self, slots: Sequence[Slot]) -> Callable[[int], Iterator[str]]:
+        """A function that says for a row of the fleet why these slots could not run there, even with their volumes."""
         slots = _wanted(slots)
-        shortfalls = []
         one_per_group = {(slot.job.id, slot.group.name): slot for slot in slots}
-        for slot in one_per_group.values():
-            job = slot.job
-            evaluation = Evaluation(
-                id="",
-                namespace=job.namespace,
-                job_id=job.id,
-                type=job.type.value,
-                triggered_by=Trigger.NODE_DRAIN,
-            )
-            input_ = replace(eval_input(self.state, evaluation, self.now_ns, 0, 1), bindings=())
-            rest = {label: each for label, each in slot.group.volumes.items() if label not in slot.volumes}
-            view = Placer(input_, job, self.fleet, Ids(0, "", 1)).view(replace(slot.group, volumes=rest))
-            shortfalls.append((job.id, Shortfall(view)))
+        shortfalls = [(slot.job.id, self._shortfall(slot)) for slot in one_per_group.values()]
         total = np.array(_needs(slots))
 
-        def lacks(row: int) -> Iterator[str]:
+        def find_obstacles(row: int) -> Iterator[str]:
             for job_id, shortfall in shortfalls:
                 yield from (f'job "{job_id}" could not run there: {why}' for why in shortfall.lacks(row))
             used = self.fleet.wanted[:, row] + self.fleet.own[:, row]
             if slots and (used + total > self.fleet.capacity[:, row]).any():
                 yield "it has no room for all allocations that use the volume"
 
-        return lacks
+        return find_obstacles
 
 
 def _crowding(volume: DynamicVolume, others: Sequence[DynamicVolume]) -> tuple[int, int]:
@@ -463,7 +481,7 @@ def _crowding(volume: DynamicVolume, others: Sequence[DynamicVolume]) -> tuple[i
     return len(replicas), len(live)
 
 
-def _wanted_on(volume: DynamicVolume, node: Node) -> DynamicVolume:
+def _empty_copy_on(volume: DynamicVolume, node: Node) -> DynamicVolume:
     """A new, empty volume like this one. A registered directory is replaced by one of the built-in plugin."""
     return replace(
         volume,

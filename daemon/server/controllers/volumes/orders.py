@@ -61,7 +61,8 @@ class Members:
     def _retention(self, record: DynamicVolume) -> tuple[str, dict[str, int]]:
         """The schedule tag and the `keep` rules for a record's snapshot.
 
-        The snapshots that another volume's schedule takes must not displace those of a volume's own.
+        A volume may be backed up along with another one, on that one's schedule. Such snapshots get a separate tag,
+        so that they do not count against the volume's own `keep` rules.
         """
         own = record.backup
         leading = self._performer.backup
@@ -73,7 +74,8 @@ class Members:
     def _may_remove(self) -> bool:
         """Whether this backup may remove old snapshots.
 
-        A backup by hand often follows an accident, so it leaves that to the schedule, if there is one.
+        None are removed after a suspiciously small snapshot. A manual backup often follows an accident, so it removes
+        snapshots only if there are no scheduled backups to do that.
         """
         assert self._performer.backup is not None
         if any(self.repository(each).shrunk for each in self.records):
@@ -116,7 +118,10 @@ class Members:
             return dict.fromkeys(listings, wanted), ""
         if wanted:
             return {name: each.id for name, each in _same_backup(listings, wanted).items()}, ""
-        listings = self._of_one_cluster(listings)
+        return self._newest_to_restore(self._of_one_cluster(listings))
+
+    def _newest_to_restore(self, listings: dict[str, list[Snapshot]]) -> tuple[dict[str, str], str]:
+        """By volume, the snapshots to restore if the user has named none; and a warning. Raises: Conflict."""
         needs_one_moment = len(listings) > 1 and any(
             each.backup and each.backup.stop_tasks for each in self._all
         )

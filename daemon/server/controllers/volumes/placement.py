@@ -76,7 +76,10 @@ def placed(state: State, wanted: DynamicVolume, *, may_choose: bool = True) -> D
 
 
 def is_current(state: State, node_id: str) -> bool:
-    """Whether the servers and this node know pauses, the writers of snapshots, and the identity of directories."""
+    """Whether the servers and this node have the feature level PAUSES_SINCE.
+
+    That level adds paused backups, snapshots that name their cluster, and identities of directories.
+    """
     node = state.node(node_id)
     level = node.attributes.get(ATTRIBUTE, "") if node is not None else ""
     return level.isdecimal() and min(int(level), state.feature_level) >= PAUSES_SINCE
@@ -85,7 +88,7 @@ def is_current(state: State, node_id: str) -> bool:
 def lacks_identity(state: State, volume: DynamicVolume) -> bool:
     """Whether a volume should get the identity of its directory now.
 
-    Other plugins than the built-in one may create scratch space anew at each boot, so their volumes need backups.
+    An external plugin may create its directory anew at each boot, so its volumes get one only if they have backups.
     """
     is_lasting = volume.plugin_id in ("", MKDIR) or volume.backup is not None
     return is_lasting and not (volume.identity or volume.adoption) and is_current(state, volume.node_id)

@@ -84,7 +84,7 @@ def choose_snapshot(rows: list[BackupRepository], volume: DynamicVolume, snapsho
     )
     if not snapshot and has_snapshots and not any(row.snapshots for row in own):
         raise NotFound(f'volume "{volume.name}" has no backups of its own{advice}')
-    # the list in the state may be older than the repository
+    # the state may not list the snapshot yet, so the volume's own repositories are the fallback
     candidates = [row for row in rows if snapshot[:8] in row.snapshots] or own
     if not candidates:
         missing = "such snapshot" if snapshot else "backups"
@@ -97,18 +97,20 @@ class Repositories:
 
     def __init__(self, context: ServerContext, tokens: TokenStore) -> None:
         self._context = context
-        self._tokens = tokens
+        self._ensure_root_key = tokens.need_key
+        self._encrypter = tokens.encrypter
 
     async def ensure(self, wanted: BackupRepository) -> BackupRepository:
         """The stored record. A new one gets a password."""
         context = self._context
         if wanted.key not in context.state.volumes.repositories:
-            await self._tokens.need_key()
-            secret = self._tokens.encrypter.seal_secret(_TABLE, wanted.key, context.ids.secret(32).hex())
+            await self._ensure_root_key()
+            secret = self._encrypter.seal_secret(_TABLE, wanted.key, context.ids.secret(32).hex())
             command = BackupRepositoryCreate(
                 time_ns=context.clock.now_ns(), repository=replace(wanted, secret=secret)
             )
-            # in a task of its own: the identity of a client's write belongs to a later entry
+            # the first entry that a request's task proposes gets the id by which retries of the request are detected.
+            # That id must go to the caller's own entry, so this one is proposed from another task
             await asyncio.ensure_future(context.propose(command))
         return self.get(wanted.key)
 
@@ -124,7 +126,7 @@ class Repositories:
         target = self._context.state.table("backup_targets").get(row.target)
         return RepositoryAccess(
             location=location_of(target.repository, row.folder) if target else row.folder,
-            password=self._tokens.encrypter.open_secret(_TABLE, row.key, row.secret),
+            password=self._encrypter.open_secret(_TABLE, row.key, row.secret),
         )
 
     def access(self, row: BackupRepository) -> RepositoryAccess:
@@ -143,6 +145,6 @@ class Repositories:
                 f"the variable {target.secrets!r} of backup target {target.name!r} does not exist; create it in "
                 "the default namespace with `encamp var put`"
             )
-        items = self._tokens.encrypter.open(sealed).items
+        items = self._encrypter.open(sealed).items
         check_credentials(target.secrets, items)
         return items

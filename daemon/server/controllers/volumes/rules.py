@@ -51,9 +51,9 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
         return min(due_ns, volume.backup_tried_ns + BACKUP_RETRY_NS)
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
-    is_near = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
+    is_near_scheduled_time = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
     was_interrupted = _NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error
-    if last.is_scheduled and was_interrupted and is_near:
+    if last.is_scheduled and was_interrupted and is_near_scheduled_time:
         return min(due_ns, retry_ns)
     return due_ns
 
@@ -61,7 +61,7 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
 def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
     """The steps of a backup of these volumes, with a pause of their users if a policy needs one.
 
-    Without a user there is no task for `before`, so the volumes stay offline until their files are read.
+    A `before` command needs a running task. If there is none, the volumes are kept offline during the backup instead.
     """
     policies = [each.backup for each in volumes if each.backup is not None]
     is_unused = not state.volumes.users(volumes, leaving=False)
@@ -94,7 +94,10 @@ def obstacle(state: State, record: DynamicVolume) -> str:
 def blocking_groups(
     state: State, users: Iterable[Allocation], now_ns: int, *, is_overdue: bool = False
 ) -> list[tuple[JobKey, str]]:
-    """The groups that cannot spare these users now. An overdue backup only waits for its turn."""
+    """The (job, group) pairs whose disruption budget does not let these allocations stop now.
+
+    An overdue backup ignores the budget, and waits only for replicas that other volume operations have stopped.
+    """
     by_group: defaultdict[tuple[JobKey, str], list[Allocation]] = defaultdict(list)
     for user in users:
         by_group[(user.namespace, user.job_id), user.task_group].append(user)
@@ -167,7 +170,7 @@ def next_for_drains(state: State, node_ids: list[str], now_ns: int) -> DynamicVo
     for volume in volumes:
         if not blocking_groups(state, state.volumes.users([volume], leaving=True), now_ns):
             return volume
-    # it is copied while its users run, and then says what it waits for
+    # all must wait for a disruption budget. Begin one anyway, because its data is copied while its users run
     return next(iter(volumes), None)
 
 

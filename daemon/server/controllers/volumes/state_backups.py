@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 import tempfile
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, NamedTuple
 
 from msgspec.structs import replace
 
@@ -39,6 +39,13 @@ _KEEP = {"last": 24, "daily": 30}
 _RETRY_S = 300.0
 
 
+class _Attempt(NamedTuple):
+    """The last attempt to store the state in a target. With the defaults, the next one is due at once."""
+
+    state_index: int = 0
+    next_due_s: float = 0.0
+
+
 class StateBackups(Controller):
     """Stores snapshots of the state. Idle unless a target has a `snapshot_interval`."""
 
@@ -49,10 +56,10 @@ class StateBackups(Controller):
         super().__init__(context)
         self._repositories = repositories
         self._encrypter = encrypter
-        #: target -> the index of the last attempt, and when the next one is due.
-        self._tried: dict[str, tuple[int, float]] = {}
+        #: by target.
+        self._last_attempts: dict[str, _Attempt] = {}
         #: repository -> the index at which this leader has first seen it with snapshots.
-        self._filled: dict[str, int] = {}
+        self._first_backup_index: dict[str, int] = {}
 
     def subscriptions(self) -> list[Subscription]:
         return [
@@ -63,7 +70,7 @@ class StateBackups(Controller):
 
     def _observe_secrets(self) -> None:
         """Wake while a target takes snapshots, because a root key or a repository's password may be new."""
-        if self._tried:
+        if self._last_attempts:
             self.wake()
 
     async def reconcile(self) -> float | None:
@@ -73,29 +80,37 @@ class StateBackups(Controller):
         if state.volumes.writer.is_rehearsal:
             return None
         targets = [each for each in state.table("backup_targets").values() if each.snapshot_interval_ns]
-        self._tried = {each.name: self._tried.get(each.name, (0, 0.0)) for each in targets}
+        self._last_attempts = {each.name: self._last_attempts.get(each.name, _Attempt()) for each in targets}
         for row in state.volumes.repositories.values():
             if row.volume_id and row.snapshots:
-                self._filled.setdefault(row.key, row.modify_index)
+                self._first_backup_index.setdefault(row.key, row.modify_index)
         for target in targets:
             row = await self._repositories.ensure(
                 BackupRepository(target=target.name, folder=state_folder(context.region))
             )
-            tried_index, due_s = self._tried[target.name]
+            tried_index, due_s = self._last_attempts[target.name]
             if self._needed_index(target) > tried_index or context.clock.mono_s() >= due_s:
-                index = state.index
-                wait_s = target.snapshot_interval_ns / NS_PER_S
-                try:
-                    update = await self._store(target, row)
-                except (EncampError, OSError) as error:
-                    log.error("cannot store the state in backup target %s: %s", target.name, error)
-                    update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
-                    wait_s = min(wait_s, _RETRY_S)
-                self._tried[target.name] = index, context.clock.mono_s() + wait_s
-                await context.propose(replace(update, time_ns=context.clock.now_ns()))
+                await self._attempt(target, row)
         return min(
-            (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._tried.values()), default=None
+            (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._last_attempts.values()),
+            default=None,
         )
+
+    async def _attempt(self, target: BackupTarget, row: BackupRepository) -> None:
+        """Try to store a snapshot, schedule the next attempt, and record the result in the repository's row."""
+        context = self._context
+        index = context.state.index
+        wait_s = target.snapshot_interval_ns / NS_PER_S
+        try:
+            update = await self._store(target, row)
+        except (EncampError, OSError) as error:
+            log.error("cannot store the state in backup target %s: %s", target.name, error)
+            update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
+            wait_s = min(wait_s, _RETRY_S)
+        self._last_attempts[target.name] = _Attempt(
+            state_index=index, next_due_s=context.clock.mono_s() + wait_s
+        )
+        await context.propose(replace(update, time_ns=context.clock.now_ns()))
 
     def _needed_index(self, target: BackupTarget) -> int:
         """The index of the last change that a recovery from this target needs."""
@@ -105,7 +120,7 @@ class StateBackups(Controller):
             target.modify_index,
             credentials.modify_index if credentials else 0,
             state.variables.root_keys_index,
-            *self._filled.values(),
+            *self._first_backup_index.values(),
             *(row.create_index for row in state.volumes.repositories.values()),
         )
 
@@ -141,7 +156,7 @@ class StateBackups(Controller):
         """Set the keys, check the repository, and apply the retention."""
         writer = self._context.state.volumes.writer
         listed = await restic.snapshots()
-        # a predecessor that is alive may have another cluster key
+        # the cluster from which this one was restored may still be running, and need the password of its own key
         keeps_keys = target.append_only or not writer.manages_predecessors(target.name, listed)
         await restic.set_other_passwords(passwords, keeps_earlier=keeps_keys)
         today = self._context.clock.wall_ns() // DAY_NS
