@@ -59,7 +59,7 @@ class NodeIngress:
         self._record = record
         self._process = DetachedProcess(directory, INGRESS, Table, Report)
         self._table = self._process.stored() if settings.enabled else Table()
-        self._given: Table | None = None
+        self._loaded_table: Table | None = None
         self._caddy = self._table.settings.caddy
         self._stamp = self._table.caddy_stamp
         self._changed = Signal()
@@ -114,24 +114,24 @@ class NodeIngress:
 
     async def keep_process(self) -> None:
         """Give the process each new table, and start it again if it ends. Runs for ever."""
-        due_s = 0.0
+        statistics_due_s = 0.0
         while True:
             seen = self._changed.value
             try:
                 await self._update()
-                if self._table.is_needed and monotonic() >= due_s:
-                    self._count(await self._process.stats())
+                if self._table.is_needed and monotonic() >= statistics_due_s:
+                    self._add_statistics(await self._process.stats())
                     error_rates = await self._error_rates()
                     self._report = replace(self._report, error_rates=error_rates)
-                    due_s = monotonic() + _REPORT_S / 2
+                    statistics_due_s = monotonic() + _REPORT_S / 2
             except OSError as error:
                 problem = str(error) or "the ingress process does not respond"
                 if problem != self._report.problem and self._table.is_needed:
                     log.warning("this node cannot serve routes: %s", problem)
-                self._given = None
+                self._loaded_table = None
                 self._report = replace(self._report, problem=problem, rates=None)
-            ended = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
-            await first(self._changed.wait_past(seen, self._pause_s), *ended)
+            process_end = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
+            await first(self._changed.wait_past(seen, self._pause_s), *process_end)
 
     async def _update(self) -> None:
         """Give the process the table unless it has it, and copy its status into the report.
@@ -141,39 +141,48 @@ class NodeIngress:
         table = self._table
         process = self._process
         program = find_program(self._settings.caddy)
-        missing = ""
+        not_installed = ""
         if program is None:
-            missing = f"Caddy is not installed: there is no program {self._settings.caddy!r}"
-        if table is self._given and process.is_stored and not process.has_ended.is_set():
-            report = await process.status()
+            not_installed = f"Caddy is not installed: there is no program {self._settings.caddy!r}"
+        if table is self._loaded_table and process.is_stored and not process.has_ended.is_set():
+            status = await process.status()
         else:
             self._choose_program(program)
             full = replace(
                 table, settings=replace(self._settings, caddy=self._caddy), caddy_stamp=self._stamp
             )
-            report = await process.load(full)
-            self._given = table
+            status = await process.load(full)
+            self._loaded_table = table
             if not table.is_needed:
                 await self._end_predecessors()
         if not table.is_needed:
-            report = Report(version=table.config_version, problem=missing)
-        problem = report.problem
-        if problem and missing:
-            problem = missing  # the likely cause
-        if table.is_needed and problem not in ("", self._report.problem):
+            status = Report(version=table.config_version, problem=not_installed)
+        self._report_status(status, not_installed, is_needed=table.is_needed)
+
+    def _report_status(self, status: Report, not_installed: str, *, is_needed: bool) -> None:
+        """Copy the status of the process into the report for the leader, and log what is new.
+
+        `not_installed`: the message that Caddy is missing, or "". `is_needed`: this node has something to serve.
+        """
+        problem = status.problem
+        if problem and not_installed:
+            problem = not_installed  # the likely cause
+        if is_needed and problem not in ("", self._report.problem):
             log.warning("%s", problem)
-        warning = report.warning
-        if missing and not problem:
-            warning = f"{missing}. The previous one still serves; install it, or correct client.ingress.caddy"
+        warning = status.warning
+        if not_installed and not problem:
+            warning = (
+                f"{not_installed}. The previous one still serves; install it, or correct client.ingress.caddy"
+            )
         if warning not in ("", self._report.warning):
             log.warning("%s", warning)
         self._report = replace(
             self._report,
-            version=report.version,
+            version=status.version,
             problem=problem,
             warning=warning,
-            errors=report.errors,
-            hanging=report.hanging,
+            errors=status.errors,
+            hanging=status.hanging,
         )
 
     def _choose_program(self, program: str | None) -> None:
@@ -183,29 +192,22 @@ class NodeIngress:
             return
         facts = os.stat(program)
         stamp = f"{facts.st_size} {facts.st_mtime_ns}"
-        # a file that is replaced takes effect with a restart of the agent, and not in the middle of a deployment
-        if program != self._caddy or (stamp != self._stamp and self._given is None):
+        # a new file at the same path takes effect when the agent restarts, and not in the middle of a deployment
+        if program != self._caddy or (stamp != self._stamp and self._loaded_table is None):
             self._process.replace()
             self._caddy = program
             self._stamp = stamp
 
-    def _count(self, report: Report) -> None:
+    def _add_statistics(self, report: Report) -> None:
         """Add the statistics of the process to the totals, the usage history, the report and the error windows."""
         if report.crash not in ("", self._report.problem):
             log.warning("%s", report.crash)
-        totals = {}
-        for frontend in self._table.config.frontends:
-            key = frontend.namespace, frontend.job_id, frontend.route.id
-            totals[key] = self.totals.get(key, Bucket())
-            if new := report.requests.get(frontend.route.id):
-                totals[key] = totals[key].merged(Bucket(*new))
-                self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
-        self.totals = totals
+        self._add_to_totals(report)
         rates = {
             id_: (requests.total - report.unforwarded.get(id_, 0)) / report.seconds
             for id_, requests in report.requests.items()
         }
-        # a route without new requests keeps its last verdict
+        # a route is failing if all its new requests have failed; one without new requests keeps its last verdict
         failing = dict.fromkeys(self._report.failing, True)
         failing |= {id_: requests.errors == requests.total for id_, requests in report.requests.items()}
         self._report = replace(
@@ -216,10 +218,22 @@ class NodeIngress:
         self._add_to_windows(report)
         self.probes.observe(report)
 
+    def _add_to_totals(self, report: Report) -> None:
+        """Add the new requests of each route to its total and its usage history. Removed routes are forgotten."""
+        totals = {}
+        for frontend in self._table.config.frontends:
+            key = frontend.namespace, frontend.job_id, frontend.route.id
+            totals[key] = self.totals.get(key, Bucket())
+            if new := report.requests.get(frontend.route.id):
+                totals[key] = totals[key].merged(Bucket(*new))
+                self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
+        self.totals = totals
+
     def _add_to_windows(self, report: Report) -> None:
         """Add the report's requests to the error window of each route.
 
-        A route without usable instances is known to fail, and new instances begin with a clean record.
+        A window forgets its failures when none of the instances that had them is usable any more: new instances are not
+        to blame, and a route without instances is known to fail anyway.
         """
         before = self._windows
         self._windows = {}
@@ -231,22 +245,23 @@ class NodeIngress:
             instances = set(self._table.pools.get(frontend.pool, ()))
             if frontend.pool in self._suspected:
                 instances.clear()
-            window, former = before.get(id_) or (ErrorWindow(), set())
-            new = report.requests.get(id_, Requests())
-            forwarded = new.total - report.unforwarded.get(id_, 0)
+            window, former_instances = before.get(id_) or (ErrorWindow(), set())
+            requests = report.requests.get(id_, Requests())
+            forwarded = requests.total - report.unforwarded.get(id_, 0)
             window.note_arrivals(
                 now_s,
-                new if forwarded else None,
+                requests if forwarded else None,
                 has_arrivals=frontend.pool in asked,
                 has_success=id_ in succeeded,
             )
             window.add(
-                now_s, forwarded, new.errors, report.abandoned.get(id_, 0), has_success=id_ in succeeded
+                now_s, forwarded, requests.errors, report.abandoned.get(id_, 0), has_success=id_ in succeeded
             )
-            if instances.isdisjoint(former):
+            if instances.isdisjoint(former_instances):
                 window.forget_failures()
             elif not forwarded and frontend.pool not in asked:
-                instances = former  # so that a rolling update without traffic counts as a replacement
+                # remember the instances that last had traffic, so that their gradual replacement is noticed
+                instances = former_instances
             self._windows[id_] = window, instances
 
     async def _error_rates(self) -> dict[str, ErrorRate]:
@@ -269,7 +284,7 @@ class NodeIngress:
     async def _end_predecessors(self) -> None:
         """Kill the remaining ingress processes.
 
-        After an upgrade, the ingress process ends them, unless it was killed.
+        A new ingress process normally ends those from before an upgrade, but it may have been killed before it could.
         """
         if self._directory.exists():
             from daemon.ingress import handover

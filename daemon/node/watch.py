@@ -51,17 +51,17 @@ class Watch:
         self._identity = identity
         self._server = server
         #: id -> alloc_modify_index of the node's allocations.
-        self._known = known
-        self._arrived = arrived
-        self._vanished = vanished
-        self._held = held
-        self._volumes = volumes
-        self._csi = csi
+        self._get_known = known
+        self._on_arrived = arrived
+        self._on_vanished = vanished
+        self._on_held = held
+        self._on_volumes = volumes
+        self._on_csi = csi
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
-        self._index = 0
+        self._min_query_index = 0
         #: the `state_index` of the last list that was fetched completely.
-        self._taken_index = 0
+        self._changed_after = 0
         #: index of the servers' log that the last answer reflected; another server may lag behind it.
         self.state_index = 0
         #: the cluster that this node works for; another cluster may not know its allocations.
@@ -79,7 +79,7 @@ class Watch:
                 logged_cause = ""
             except EncampError as error:
                 tries += 1
-                # another cause is news, but not another number in the same text
+                # a new cause is logged at once; messages that differ only in their numbers have the same cause
                 cause = "".join(char for char in error.message if not char.isdigit())
                 if tries in (1, 5) or tries % 50 == 0 or cause != logged_cause:
                     logged_cause = cause
@@ -89,51 +89,51 @@ class Watch:
                 await asyncio.sleep(backoff_s(tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random))
 
     async def _round(self) -> None:
-        """Wait for a change of the node's list, and pass it on."""
+        """Wait for a change of what this node shall run, pass it to the callbacks, and fetch changed allocations."""
         request = NodeAllocsRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
-            min_query_index=self._index,
+            min_query_index=self._min_query_index,
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
-            known_index=self.state_index,
+            known_index=self.state_index,  # a server with an older state must not answer
             cluster_id=self._cluster_id,
-            changed_after=self._taken_index,
+            changed_after=self._changed_after,
         )
         answer = await self._server.call(NODE_ALLOCS, request, timeout_s=NODE_WATCH_CALL_S)
         self._cluster_id = answer.cluster_id
         self.state_index = answer.state_index
-        self._held(answer.held)
-        self._volumes(answer.volumes, answer.state_index)
-        self._csi(answer.csi_attachments, answer.csi_calls)
+        self._on_held(answer.held)
+        self._on_volumes(answer.volumes, answer.state_index)
+        self._on_csi(answer.csi_attachments, answer.csi_calls)
         if not answer.is_partial:
             await self._keep_only(answer.allocs)
-        if not await self._take(answer.allocs):
+        if not await self._fetch_changed(answer.allocs):
             # the next query returns the whole list at once
-            self._index = 0
-            self._taken_index = 0
+            self._min_query_index = 0
+            self._changed_after = 0
             raise Unavailable("the servers did not send all allocations that they had listed")
-        self._index = answer.index
-        self._taken_index = answer.state_index
+        self._min_query_index = answer.index
+        self._changed_after = answer.state_index
 
     async def _keep_only(self, wanted: dict[str, int]) -> None:
-        gone = [alloc_id for alloc_id in self._known() if alloc_id not in wanted]
+        gone = [alloc_id for alloc_id in self._get_known() if alloc_id not in wanted]
         if gone:
-            await self._vanished(gone)
+            await self._on_vanished(gone)
         self._seen = {alloc_id: index for alloc_id, index in self._seen.items() if alloc_id in wanted}
 
-    async def _take(self, wanted: dict[str, int]) -> bool:
+    async def _fetch_changed(self, wanted: dict[str, int]) -> bool:
         """Fetch the allocations that are new or have changed. Returns whether all of them have arrived."""
-        known = self._known()
-        new = [
+        known = self._get_known()
+        to_fetch = [
             alloc_id
             for alloc_id, index in wanted.items()
             if known.get(alloc_id, self._seen.get(alloc_id, -1)) < index
         ]
         # handle changed allocations before new ones: a new one may have to wait for an end that was just decided
-        new.sort(key=lambda alloc_id: alloc_id not in known)
+        to_fetch.sort(key=lambda alloc_id: alloc_id not in known)
         complete = True
-        for start in range(0, len(new), _FETCH_MAX):
-            part = new[start : start + _FETCH_MAX]
+        for start in range(0, len(to_fetch), _FETCH_MAX):
+            part = to_fetch[start : start + _FETCH_MAX]
             if not await self._fetch(part, wanted):
                 complete = False
         return complete
@@ -153,7 +153,7 @@ class Watch:
             job = jobs.get((alloc.namespace, alloc.job_id, alloc.job_version))
             if alloc.alloc_modify_index < wanted.get(alloc.id, 0):
                 continue
-            await self._arrived(alloc, job)
+            await self._on_arrived(alloc, job)
             self._seen[alloc.id] = alloc.alloc_modify_index
             fresh += 1
         return fresh == len(ids)

@@ -57,10 +57,11 @@ def adopt(task: Task) -> None:
 
 
 def _resume_ending(task: Task, fd: int | None) -> None:
+    """Continue to kill the remaining processes of a task whose exit status is stored already."""
     if fd is not None:
         task.pidfd = fd
     status = task.record["exit"]
-    task.record["state"] = "running"  # or `finish` would take it for done
+    task.record["state"] = "running"  # `finish` does nothing in the state `ending`
     task.finish(status)
 
 
@@ -87,16 +88,17 @@ def settle_lost(task: Task, client_pids: set[int]) -> int:
     if stat is not None and stat.start != start:
         stat = None  # another process has its pid by now
     parent: int = stat.ppid if stat is not None else task.record.get("parent", 0)
-    reaper = parent if parent in client_pids else 0
-    # The process was dying at the adoption, and its parent has ended since. A client may have inherited and reaped it
-    # before this check. It then reports the status without a request.
-    inherited = bool(client_pids) and stat is None and parent > 0 and read_stat(parent) is None
-    wait_s = REPORT_S if reaper or inherited else _NOTE_S
+    reaper_pid = parent if parent in client_pids else 0
+    # If the process and its recorded parent are both gone, a client may have inherited and reaped it already.
+    # That client reports the status without being asked.
+    client_may_have_reaped = bool(client_pids) and stat is None and parent > 0 and read_stat(parent) is None
+    wait_s = REPORT_S if reaper_pid or client_may_have_reaped else _NOTE_S
     _await_end(task, time.monotonic() + wait_s)
-    return reaper
+    return reaper_pid
 
 
 def _await_end(task: Task, until_s: float) -> None:
+    """Poll for the exit status that the witness stores. After `until_s`, finish the task with an unknown status."""
     end = task.records.end_of(task.key, *task.main)
     if end is not None:
         task.finish(exit_of(*end))

@@ -188,6 +188,7 @@ class SupervisorClient:
         return info.exit
 
     async def _wait(self, task_id: str) -> TaskInfo:
+        """Wait for the end of a task. All callers share one request, which a cancelled caller does not end."""
         shared = self._waits.get(task_id)
         if shared is None:
             shared = asyncio.create_task(self._wait_on_wire(task_id), name=f"supervisor-wait {task_id}")

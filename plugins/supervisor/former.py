@@ -39,6 +39,11 @@ def end_former(base: str) -> None:
         _signal(tasks, signal.SIGKILL)
         time.sleep(_PAUSE_S)
     _signal(former, signal.SIGKILL)
+    _remove_cgroups(base)
+
+
+def _remove_cgroups(base: str) -> None:
+    """Remove the cgroups that were created for tasks of this directory, wherever they may have been placed."""
     machine = find_machine()
     if machine is not None:
         import glob  # imported here: it would cost every supervisor memory

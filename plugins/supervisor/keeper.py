@@ -66,7 +66,7 @@ class Keeper:
         #: of the protocol that the supervisor speaks.
         self.version = protocol.VERSION
         #: pid of an older supervisor that was upgraded in place; 0: none.
-        self._outdated = 0
+        self._upgraded_pid = 0
         self._has_killed = False
         self.link: Link | None = None
         self.ready = asyncio.Event()
@@ -83,7 +83,7 @@ class Keeper:
         #: witnesses, and supervisors whose witness has ended; this process reaps them if they are its children.
         self._spawned: set[int] = set()
         #: pid of the last started supervisor that has not answered yet; 0: none.
-        self._starting = 0
+        self._starting_pid = 0
         self._main: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
@@ -118,27 +118,7 @@ class Keeper:
 
     async def _connect(self) -> None:
         """Connect to a supervisor that answers `hello`, and synchronise both sides."""
-        deadline_s = time.monotonic() + CONNECT_S
-        try:
-            while True:
-                try:
-                    link = Link(launch.connect(self.directory), self._on_event)
-                    break
-                except BlockingIOError:
-                    why = "its queue of connections is full"
-                except (FileNotFoundError, ConnectionRefusedError):
-                    why = launch.last_words(self.directory)
-                    self._reap_supervisors()
-                    if self._may_start and self._starting not in self._spawned:
-                        self._starting = launch.spawn(self.directory)
-                        self._spawned.add(self._starting)
-                if time.monotonic() > deadline_s:
-                    raise self._unavailable("did not come up", CONNECT_S, why)
-                await asyncio.sleep(0.02)
-        except OSError as error:
-            raise SupervisorUnavailable(
-                f"cannot start the supervisor for {self.directory}: {error}"
-            ) from error
+        link = await self._open_link()
         if self._may_start:
             link.watch()
         try:
@@ -148,6 +128,30 @@ class Keeper:
             raise
         self.link = link
         self.ready.set()
+
+    async def _open_link(self) -> Link:
+        """Connect to the socket; if allowed, start a supervisor when none listens. Raises: SupervisorUnavailable."""
+        deadline_s = time.monotonic() + CONNECT_S
+        try:
+            while True:
+                try:
+                    return Link(launch.connect(self.directory), self._on_event)
+                except BlockingIOError:
+                    why = "its queue of connections is full"
+                except (FileNotFoundError, ConnectionRefusedError):
+                    why = launch.last_words(self.directory)
+                    self._reap_supervisors()
+                    is_starting = self._starting_pid in self._spawned
+                    if self._may_start and not is_starting:
+                        self._starting_pid = launch.spawn(self.directory)
+                        self._spawned.add(self._starting_pid)
+                if time.monotonic() > deadline_s:
+                    raise self._unavailable("did not come up", CONNECT_S, why)
+                await asyncio.sleep(0.02)
+        except OSError as error:
+            raise SupervisorUnavailable(
+                f"cannot start the supervisor for {self.directory}: {error}"
+            ) from error
 
     async def _greet(self, link: Link) -> None:
         """Report the exits that were collected, replace an older supervisor, and watch its tasks and their pipes."""
@@ -159,10 +163,10 @@ class Keeper:
         # an agent with a lower limit for open files may have started it
         openfiles.share_own(self.pid)
         self._spawned.add(self.pid)
-        self._starting = 0
+        self._starting_pid = 0
         self.version = int(hello["version"])
         if self.version < protocol.VERSION:
-            await self._renew(link)
+            await self._replace_outdated(link)
         for item in reports:
             self._reaper.collected.pop(item["id"], None)
         tasks = await list_tasks(lambda after: self.ask(link, "list", CONNECT_S, after=after))
@@ -173,13 +177,14 @@ class Keeper:
             if task.state != "exited" and task.pid:
                 self._reaper.take(task.id, task.pid, task.start)
 
-    async def _renew(self, link: Link) -> None:
-        """Replace an older supervisor: first by its program as it is on disk now, then by a new process.
+    async def _replace_outdated(self, link: Link) -> None:
+        """Replace a supervisor of an older version. Raises LinkLost on success, so that the caller connects again.
 
-        Its files may be where the older agent was installed. Raises: LinkLost when it goes.
+        The first call asks it to upgrade in place. That changes nothing if it runs from an older installation, so a
+        second call for the same process shuts it down, or kills it if it refuses.
         """
-        if self._outdated != self.pid:
-            self._outdated = self.pid
+        if self._upgraded_pid != self.pid:
+            self._upgraded_pid = self.pid
             self.logger.info(
                 "the supervisor (pid %d) is older than this agent; upgrading it in place", self.pid
             )
@@ -188,7 +193,7 @@ class Keeper:
             try:
                 await self.ask(link, "shutdown", CONNECT_S)
             except Failure:
-                # once only: if its successor is as old, so are the files of this installation
+                # kill only once: if the successor is outdated too, every further one would be
                 if self._has_killed or not launch.kill_if_witnessed(self.pid):
                     self.logger.warning(launch.TOO_OLD, self.pid)
                     return
@@ -214,20 +219,22 @@ class Keeper:
                 self.logger.warning(
                     "lost the supervisor of %s (pid %d); connecting again", self.directory, self.pid
                 )
-            delay_s = 0.0
-            while True:
-                try:
-                    await self._connect()
-                    break
-                except (DriverError, Failure, LinkLost, TimeoutError) as error:
-                    self.problem = str(error) or "it did not respond in time"
-                    delay_s = min(5.0, delay_s * 2) if delay_s else 0.2
-                    self.logger.error(
-                        "supervisor of %s: %s; next try in %.1f s", self.directory, error, delay_s
-                    )
-                    await asyncio.sleep(delay_s)
-            self.problem = ""
-            self.logger.info("supervisor of %s is there (pid %d)", self.directory, self.pid)
+            await self._reconnect()
+
+    async def _reconnect(self) -> None:
+        """Try to connect, with backoff, until it succeeds. Meanwhile, `problem` has the last error."""
+        delay_s = 0.0
+        while True:
+            try:
+                await self._connect()
+                break
+            except (DriverError, Failure, LinkLost, TimeoutError) as error:
+                self.problem = str(error) or "it did not respond in time"
+                delay_s = min(5.0, delay_s * 2) if delay_s else 0.2
+                self.logger.error("supervisor of %s: %s; next try in %.1f s", self.directory, error, delay_s)
+                await asyncio.sleep(delay_s)
+        self.problem = ""
+        self.logger.info("supervisor of %s is there (pid %d)", self.directory, self.pid)
 
     async def _serve(self, link: Link) -> bool:
         """Serve one connection until it ends: reports of reaped tasks, sweeps, checks. True if it was idle."""

@@ -46,7 +46,7 @@ class Reaper:
         self._watched: dict[int, tuple[str, int, int]] = {}
         #: pid of an adopted task's main process -> monotonic time until which its other processes are reaped; inf: it
         #: runs.
-        self._until_s: dict[int, float] = {}
+        self._follow_until_s: dict[int, float] = {}
         #: pid -> start time of living followers, which were found while their session or cgroup was still visible.
         self._followers: dict[int, int] = {}
         #: (pid, start time) of zombies that were not reaped yet -> number of sweeps that have seen them.
@@ -66,7 +66,7 @@ class Reaper:
             return
         self._watched[pidfd] = (task_id, pid, start)
         self._loop.add_reader(pidfd, self._on_ready, pidfd)
-        self._until_s[pid] = math.inf
+        self._follow_until_s[pid] = math.inf
         self.sweep()
 
     def _on_ready(self, pidfd: int) -> None:
@@ -84,7 +84,7 @@ class Reaper:
         self._loop.remove_reader(pidfd)
         os.close(pidfd)
         task_id, pid, start = self._watched.pop(pidfd)
-        self._until_s[pid] = time.monotonic() + _FOLLOW_S
+        self._follow_until_s[pid] = time.monotonic() + _FOLLOW_S
         return task_id, pid, start
 
     def sweep(self) -> None:
@@ -95,8 +95,10 @@ class Reaper:
         session than this process's own children, and still exists after several sweeps.
         """
         now_s = time.monotonic()
-        self._until_s = {pid: until_s for pid, until_s in self._until_s.items() if until_s > now_s}
-        if not self._until_s:
+        self._follow_until_s = {
+            pid: until_s for pid, until_s in self._follow_until_s.items() if until_s > now_s
+        }
+        if not self._follow_until_s:
             self._followers.clear()
             self._stale.clear()
             return
@@ -107,21 +109,21 @@ class Reaper:
             stat = read_stat(pid)
             if stat is None or pid in mains:
                 continue
-            is_ours = (
+            is_follower = (
                 self._followers.get(pid) == stat.start
-                or stat.session in self._until_s
-                or stat.pgrp in self._until_s
+                or stat.session in self._follow_until_s
+                or stat.pgrp in self._follow_until_s
                 or self._is_in_cgroup(pid)
             )
             if stat.state != "Z":
-                if is_ours:
+                if is_follower:
                     living[pid] = stat.start
                 continue
-            seen = self._stale.get((pid, stat.start), 0) + 1
-            if is_ours or (stat.session != os.getsid(0) and seen >= _STALE_SWEEPS):
+            sweeps_seen = self._stale.get((pid, stat.start), 0) + 1
+            if is_follower or (stat.session != os.getsid(0) and sweeps_seen >= _STALE_SWEEPS):
                 _reap(pid)
             else:
-                stale[pid, stat.start] = seen
+                stale[pid, stat.start] = sweeps_seen
         self._followers = living
         self._stale = stale
 

@@ -73,7 +73,10 @@ class Records:
         _replace(memory_files.memory_path(self.path(key), _ENVIRONMENT), environment, durable=False)
 
     def _with_environment(self, record: dict[str, Any]) -> dict[str, Any]:
-        """The record with the environment from memory. Older supervisors left it in the record; it moves."""
+        """The record with the task's environment, which is kept in a file in memory.
+
+        Older supervisors stored the environment in the record on disk. It is then moved to memory.
+        """
         key, spec = record["key"], record["spec"]
         if spec.get("env"):
             try:

@@ -138,9 +138,9 @@ class Supervisor:
         self._stop_if_unused(_TERM_S)
 
     def _stop_if_unused(self, seconds_left: int) -> None:
-        """Stop if all tasks end within this time.
+        """Stop as soon as all tasks have ended, if that happens within `seconds_left`.
 
-        At a shutdown, the tasks have had the signal too, and the machine waits for this process.
+        When the machine shuts down, the tasks get SIGTERM too, and systemd waits for this process to end.
         """
         if all(task.is_over for task in self.tasks.values()):
             self.loop.stop()
@@ -155,7 +155,7 @@ class Supervisor:
         """Reap orphans that this process has inherited. Tasks and commands are reaped by the code that watches them."""
         self._sweep = None
         if any(task.state == "launching" for task in self.tasks.values()):
-            # the dead child may be the process whose pid a launcher is about to write
+            # try again later: a dead child may be a task's main process, whose pid its launcher has not written yet
             self._on_child()
             return
         mains = (task.main for task in self.tasks.values() if task.pidfd >= 0)
@@ -260,6 +260,7 @@ class Supervisor:
         return {"tasks": [self.tasks[task_id].info() for task_id in page], "more": len(ids) > len(page)}
 
     def _start(self, connection: Connection, message: Message, fds: list[int]) -> Message | None:
+        """Start a task, unless it exists. None: the request is answered later, when the start has ended."""
         spec, key = message["spec"], message["key"]
         task_id = spec["id"]
         if self._stopping:
@@ -320,6 +321,7 @@ class Supervisor:
             group.remove_parents(task.layout)
 
     def _run(self, connection: Connection, message: Message, fds: list[int]) -> Message | None:
+        """Run a command beside a task, by default with the task's settings. It is answered when the command ends."""
         task = self._task(message)
         spec = dict(message["spec"])
         number = message["n"]
@@ -366,7 +368,7 @@ class Supervisor:
             raise Refused("busy", "a task is being started; try again")
         connection.send({"n": message["n"], "ok": {}})
         self.backlog.close()
-        self._on_upgrade()
+        self._on_upgrade()  # returns only if the exec has failed
         raise Refused("internal", "the new program could not be started; the old one keeps running")
 
     def _shutdown(self, connection: Connection, message: Message, fds: list[int]) -> Message:

@@ -148,7 +148,7 @@ def _enter(namespace: str) -> None:
 
 
 def _set_oom_score(score: int | None) -> None:
-    """Set the score. Without one, drop the protection that the agent's service has and the supervisor has inherited."""
+    """Set the OOM score adjustment. None: reset a negative one, inherited from the agent's service, to 0."""
     path = "/proc/self/oom_score_adj"
     if score is None:
         with open(path, "rb", buffering=0) as file:

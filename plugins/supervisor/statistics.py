@@ -53,20 +53,22 @@ def _from_proc(pid: int, marker: str, start: int) -> Usage | None:
 
 def sample_processes(tasks: Mapping[str, TaskInfo]) -> dict[str, TaskStats]:
     """The usage of tasks without a cgroup, by their ids. `tasks`: by their markers. Cost: all of /proc, once."""
-    marked = {f"{MARKER}={marker}".encode(): info.id for marker, info in tasks.items()}
-    owners = {info.pid: info.id for info in tasks.values()}
-    oldest = min(info.start for info in tasks.values())
+    task_by_marker = {f"{MARKER}={marker}".encode(): info.id for marker, info in tasks.items()}
+    task_by_pid = {info.pid: info.id for info in tasks.values()}
+    earliest_start = min(info.start for info in tasks.values())
     members: dict[str, list[int]] = {}
     # parents come before their children
     for stat in sorted(all_stats(), key=lambda each: (each.start, each.pid)):
-        if stat.start < oldest or stat.state in "ZX":
+        if stat.start < earliest_start or stat.state in "ZX":
             continue
-        owner = owners.get(stat.pid) or owners.get(stat.ppid) or owners.get(stat.session)
+        owner = task_by_pid.get(stat.pid) or task_by_pid.get(stat.ppid) or task_by_pid.get(stat.session)
         if not owner:
             environment = read_file(f"/proc/{stat.pid}/environ").split(b"\0")
-            owner = next((marked[variable] for variable in environment if variable in marked), None)
+            owner = next(
+                (task_by_marker[variable] for variable in environment if variable in task_by_marker), None
+            )
         if owner:
-            owners[stat.pid] = owner
+            task_by_pid[stat.pid] = owner
             members.setdefault(owner, []).append(stat.pid)
     samples = {}
     for task_id, pids in members.items():

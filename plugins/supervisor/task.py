@@ -132,12 +132,12 @@ class Task:
     def save(self, state: str, *, durable: bool = False, **changes: Any) -> None:
         """Change the record, and write it as soon as that is possible."""
         self.record.update(changes, state=state)
-        is_late = self._save_timer is not None
+        is_retry = self._save_timer is not None
         self._cancel_save()
         try:
-            self.records.save(self.key, self.record, durable=durable or is_late)
+            self.records.save(self.key, self.record, durable=durable or is_retry)
         except OSError as error:
-            if not is_late:
+            if not is_retry:
                 log(f"{self.id}: cannot write its record ({error}); retrying every {_SAVE_S:g} s")
             self._save_timer = self.loop.later(_SAVE_S, lambda: self.save(self.state))
 

@@ -38,17 +38,20 @@ class VolumeDisks:
         while True:
             paths = self._paths()
             self.disks = await self._probe.measure(paths, _CHECK_S) if paths or self.disks else ()
-            problems = [
-                (VOLUME_PROBLEM + path, problem)
-                for disk in self.disks
-                if (problem := _problem(disk))
-                for path in (disk.path, *disk.others)
-                if paths.get(path)
-            ]
-            if (attributes := dict(problems[:_PROBLEMS_MAX])) != self._attributes:
+            attributes = self._problem_attributes(paths)
+            if attributes != self._attributes:
                 self._attributes = attributes
                 self._on_change()
             await asyncio.sleep(_CHECK_S)
+
+    def _problem_attributes(self, is_writable: Mapping[str, bool]) -> dict[str, str]:
+        """A node attribute for each writable volume whose disk has a problem. `is_writable`: by directory."""
+        problems = []
+        for disk in self.disks:
+            if problem := _problem(disk):
+                affected = [path for path in (disk.path, *disk.others) if is_writable.get(path)]
+                problems += [(VOLUME_PROBLEM + path, problem) for path in affected]
+        return dict(problems[:_PROBLEMS_MAX])
 
     def advertise(self, node: Node) -> Node:
         return replace(node, attributes=node.attributes | self._attributes) if self._attributes else node

@@ -84,7 +84,8 @@ def csi_mounts(
     of_driver: Capabilities,
 ) -> tuple[Mount, ...]:
     """The mounts of CSI volumes that a task requests. `paths`: where their plugins have mounted them."""
-    # a flag makes it a bind mount: only the agent's user could follow a link
+    # Without flags, `show` would create a symbolic link, which only the agent's user could follow to the volume.
+    # Any flag makes it create a bind mount instead.
     flags = ("nodev",) if not of_driver.mounts and mounts.can_mount() else ()
     wanted = []
     for mount in task.volume_mounts:

@@ -50,7 +50,7 @@ class AllocCore:
         known = self.record.tasks
         self.tasks = {task.name: TaskCore(task, known.get(task.name, TaskRecord())) for task in spec.tasks}
         #: time for which the HEALTHY timer is set; 0: it is not set.
-        self._healthy_at_ns = 0
+        self._healthy_timer_ns = 0
         #: the last word of the checks.
         self._checked = i.Checked(statuses={}, good_since_ns=0)
         #: no task may start. It is not in the record, so that it ends with the agent.
@@ -89,10 +89,10 @@ class AllocCore:
         effects = self._take(input, now_ns)
         effects += self._advance(now_ns)
         self._judge_health(now_ns, effects)
-        self._sync()
+        self._copy_task_records()
         return effects
 
-    def _sync(self) -> None:
+    def _copy_task_records(self) -> None:
         tasks = {name: task.record for name, task in self.tasks.items()}
         if tasks != self.record.tasks:
             self._set(tasks=tasks)
@@ -106,21 +106,23 @@ class AllocCore:
                 self.tasks[task.name].spec = task
         effects: list[Effect] = []
         if is_limit_moved:
-            effects.append(self._run_limit(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN))
+            effects.append(
+                self._max_run_timer(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN)
+            )
         if spec.deployment_id == self.record.deployment_id:
             return effects
         self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
-        self._healthy_at_ns = 0
+        self._healthy_timer_ns = 0
         if self.record.phase == AllocPhase.RUNNING:
-            effects += self._arm(now_ns)
+            effects += self._set_deadlines(now_ns)
         self._judge_health(now_ns, effects)
-        self._sync()
+        self._copy_task_records()
         return effects
 
     def _set(self, **changes: Any) -> None:
         self.record = msgspec.structs.replace(self.record, **changes)
 
-    def _of(self, *roles: Role) -> list[TaskCore]:
+    def _tasks_with(self, *roles: Role) -> list[TaskCore]:
         return [task for task in self.tasks.values() if task.spec.role in roles]
 
     # inputs
@@ -141,7 +143,7 @@ class AllocCore:
                     return []
                 # a gateway of the service mesh has no task, and runs as soon as it is prepared
                 self._set(phase=AllocPhase.RUNNING, started=self.record.started or not self.tasks)
-                return self._arm(now_ns)
+                return self._set_deadlines(now_ns)
             case i.PrepareFailed():
                 if phase == AllocPhase.PREPARING:
                     self._set(failed=True, description=input.message)
@@ -178,7 +180,11 @@ class AllocCore:
                     self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
                 return []
             case i.HealthyLongEnough():
-                if self._judging and self._healthy_since_ns() is not None and self._healthy_at_ns:
+                if (
+                    self._may_become_healthy
+                    and self._healthy_since_ns() is not None
+                    and self._healthy_timer_ns
+                ):
                     self._set(healthy=True, healthy_at_ns=now_ns)
                 return []
             case i.HealthDeadline():
@@ -204,11 +210,11 @@ class AllocCore:
         if isinstance(input, i.Unsuspend):
             return []
         if input.force and self.ending:
-            return self._cut_off(self._of(Role.POSTSTOP), input, now_ns)
+            return self._cut_off(self._tasks_with(Role.POSTSTOP), input, now_ns)
         if self.record.phase != AllocPhase.RUNNING:
             return []
         if input.is_batch and self.record.started:
-            return self._cut_off(self._of(Role.MAIN), input, now_ns)
+            return self._cut_off(self._tasks_with(Role.MAIN), input, now_ns)
         return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
 
     def _pause(self, input: i.Pause, now_ns: int) -> list[Effect]:
@@ -224,7 +230,7 @@ class AllocCore:
         if self.pauses or self.record.phase != AllocPhase.RUNNING or self.record.healthy is not None:
             return []
         self._set(health_deadline_ns=0)
-        return self._arm(now_ns)
+        return self._set_deadlines(now_ns)
 
     def _cut_off(self, tasks: list[TaskCore], input: i.Suspend, now_ns: int) -> list[Effect]:
         """End the allocation, unless these tasks have done their work."""
@@ -244,16 +250,16 @@ class AllocCore:
         self._set(phase=AllocPhase.PREPARING)
         return [Prepare()]
 
-    def _run_limit(self, now_ns: int) -> SetTimer:
+    def _max_run_timer(self, now_ns: int) -> SetTimer:
         if not self.record.begun_ns:
-            # stored by an older version
+            # the record of an older version lacks this time, so the earliest start of a task stands in for it
             started = [task.record.state.started_at_ns for task in self.tasks.values()]
             self._set(begun_ns=min((at_ns for at_ns in started if at_ns), default=now_ns))
         return SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)
 
-    def _arm(self, now_ns: int) -> list[Effect]:
-        """The timers of a running allocation."""
-        effects: list[Effect] = [self._run_limit(now_ns)] if self.spec.max_run_ns else []
+    def _set_deadlines(self, now_ns: int) -> list[Effect]:
+        """Return the timers for `max_run_duration` and `healthy_deadline`. The latter begins now, unless it is set."""
+        effects: list[Effect] = [self._max_run_timer(now_ns)] if self.spec.max_run_ns else []
         if self.spec.health is not None and self.record.healthy is None:
             if not self.record.health_deadline_ns:
                 self._set(health_deadline_ns=now_ns + self.spec.health.deadline_ns)
@@ -261,8 +267,10 @@ class AllocCore:
         return effects
 
     def _resume(self, input: i.Resume, now_ns: int) -> list[Effect]:
+        """The effects that continue an allocation which was restored from its record."""
         if input.rebooted:
-            self._set(checks={})  # or the next agent would take them for results of the new tasks
+            # otherwise a later agent would take these results for those of the restarted tasks
+            self._set(checks={})
         match self.record.phase:
             case AllocPhase.WAITING:
                 return [AwaitPredecessor()]
@@ -274,7 +282,7 @@ class AllocCore:
                 return []
         effects: list[Effect] = [Prepare(again=True)]
         if self.record.phase == AllocPhase.RUNNING:
-            effects += self._arm(now_ns)
+            effects += self._set_deadlines(now_ns)
             if self.record.restart is not None and self.record.restart.begins_at_ns:
                 effects.append(SetTimer(timer=Timer.GROUP_DELAY, at_ns=self.record.restart.begins_at_ns))
         if self.record.phase == AllocPhase.DELAYING:
@@ -314,39 +322,49 @@ class AllocCore:
 
     def _restart(self, input: i.RestartTasks, now_ns: int) -> list[Effect]:
         """Start a restart, or add tasks to the one in progress."""
-        before = self.record.restart
+        in_progress = self.record.restart
         names = concerned(self.tasks.values(), input)
-        if before is not None:
-            names = tuple(dict.fromkeys((*before.tasks, *names)))
-            self._set(restart=msgspec.structs.replace(before, tasks=names))
+        if in_progress is not None:
+            names = tuple(dict.fromkeys((*in_progress.tasks, *names)))  # without duplicates
+            self._set(restart=msgspec.structs.replace(in_progress, tasks=names))
             return []
-        # requests may need any task. But if no other instance takes them, leaving the routes fails them for certain
-        can_leave = input.is_staggered and self.spec.shares_routes
-        is_whole = not input.task or self.tasks[input.task].spec.serves_routes or can_leave
-        # a routed task that keeps running has no turn in which its own delay would pass
-        own_delays = [
-            task.shutdown_delay_ns
-            for task in self.spec.tasks
-            if task.has_own_routes and task.name not in names
-        ]
-        delay_ns = max([self.spec.shutdown_delay_ns, *own_delays]) if is_whole else 0
+        is_whole = self._restart_leaves_routes(input)
+        delay_ns = self._restart_delay_ns(names) if is_whole else 0
         begins_at_ns = now_ns + delay_ns if delay_ns else 0
         self._set(
             restart=Round(tasks=names, reason=input.reason, begins_at_ns=begins_at_ns, is_whole=is_whole)
         )
         return self._delay(now_ns, delay_ns, names) if delay_ns else []
 
+    def _restart_leaves_routes(self, input: i.RestartTasks) -> bool:
+        """Whether the allocation withdraws its routes and its group's services for this restart."""
+        if not input.task or self.tasks[input.task].spec.serves_routes:
+            return True
+        # Requests may need this task too. But withdrawing helps only if other instances can serve them meanwhile.
+        return input.is_staggered and self.spec.shares_routes
+
+    def _restart_delay_ns(self, restarting: tuple[str, ...]) -> int:
+        """The time between the withdrawal of the routes and the stop of the `restarting` tasks.
+
+        A restarting task waits for its own shutdown delay when it stops. A task that keeps running loses its routes
+        too, so its delay must pass here.
+        """
+        staying = [task for task in self.spec.tasks if task.name not in restarting]
+        delays_ns = [task.shutdown_delay_ns for task in staying if task.has_own_routes]
+        return max([self.spec.shutdown_delay_ns, *delays_ns])
+
     def _begin_kill(self, event: TaskEvent | None, *, why: str, no_delay: bool = False) -> None:
         self._set(phase=AllocPhase.KILLING, kill_event=event, kill_why=why, kill_no_delay=no_delay)
 
     def _kill_all(self, tasks: list[TaskCore], now_ns: int) -> list[Effect]:
         record = self.record
+        # if the allocation's setup has failed, its tasks count as failed although they never ran
+        has_setup_failed = record.failed and not record.started and record.kill_event is not None
         kill = i.Kill(
             reason=record.kill_event,
             why=record.kill_why,
             no_delay=record.kill_no_delay,
-            # if the directories could not be created, no task has had a chance to run
-            fails=record.failed and not record.started and record.kill_event is not None,
+            fails=has_setup_failed,
         )
         return [effect for task in tasks for effect in task.step(kill, now_ns)]
 
@@ -378,12 +396,13 @@ class AllocCore:
             self._begin_kill(task_events.sibling_failed(now_ns, failed.spec.name), why="")
         elif leader is not None:
             self._begin_kill(task_events.leader_dead(now_ns, leader.spec.name), why="")
-        elif self.tasks and all(task.record.phase == Phase.DEAD for task in self._of(Role.MAIN)):
+        elif self.tasks and all(task.record.phase == Phase.DEAD for task in self._tasks_with(Role.MAIN)):
             self._begin_kill(task_events.main_dead(now_ns), why="")
 
     def _take_down(self, round: Round, now_ns: int) -> list[Effect]:
+        """Stop the next tasks of the restart in progress, and end that restart when all have stopped."""
         if round.begins_at_ns:
-            return []
+            return []  # the group's shutdown delay has not passed yet
         effects, is_down = take_down(self.tasks.values(), round, now_ns)
         if is_down:
             self._set(restart=None)
@@ -391,13 +410,13 @@ class AllocCore:
 
     def _admit(self, now_ns: int) -> list[Effect]:
         """Start the tasks that their lifecycle allows to start."""
-        ready = self._of(Role.PRESTART, Role.PRESTART_SIDECAR)
-        prestarts_succeeded = all(task.record.state.successful for task in self._of(Role.PRESTART))
-        sidecars_started = all(task.has_started for task in self._of(Role.PRESTART_SIDECAR))
+        ready = self._tasks_with(Role.PRESTART, Role.PRESTART_SIDECAR)
+        prestarts_succeeded = all(task.record.state.successful for task in self._tasks_with(Role.PRESTART))
+        sidecars_started = all(task.has_started for task in self._tasks_with(Role.PRESTART_SIDECAR))
         if prestarts_succeeded and sidecars_started:
-            ready += self._of(Role.MAIN)
-            if all(task.has_started for task in self._of(Role.MAIN)):
-                later = self._of(Role.POSTSTART, Role.POSTSTART_SIDECAR)
+            ready += self._tasks_with(Role.MAIN)
+            if all(task.has_started for task in self._tasks_with(Role.MAIN)):
+                later = self._tasks_with(Role.POSTSTART, Role.POSTSTART_SIDECAR)
                 ready += [
                     task for task in later if self._checked.main_passes or not task.spec.waits_for_checks
                 ]
@@ -426,7 +445,7 @@ class AllocCore:
     def _poststop(self, now_ns: int) -> list[Effect]:
         """Run the poststop tasks, or kill them if nothing has run or the stop is forced. Then tear down."""
         effects: list[Effect] = []
-        tasks = self._of(Role.POSTSTOP)
+        tasks = self._tasks_with(Role.POSTSTOP)
         wanted = self.record.started and not self.record.forced
         for task in tasks:
             if task.record.phase == Phase.WAITING and wanted:
@@ -441,8 +460,8 @@ class AllocCore:
     # health
 
     @property
-    def _judging(self) -> bool:
-        """Whether it may still become healthy. It may also after its deadline, since it may only be slow."""
+    def _may_become_healthy(self) -> bool:
+        """Whether its health is still being judged. That continues after the deadline, since it may only be slow."""
         return (
             self.spec.health is not None
             and not self.record.healthy
@@ -450,7 +469,7 @@ class AllocCore:
         )
 
     def _judge_health(self, now_ns: int, effects: list[Effect]) -> None:
-        """Set or cancel the HEALTHY timer. An allocation that fails before it was healthy is unhealthy."""
+        """Judge an allocation that has failed or completed before it was healthy, and update the HEALTHY timer."""
         health = self.spec.health
         if health is None or self.record.healthy:
             return
@@ -460,14 +479,18 @@ class AllocCore:
             return
         if (health.must_complete or health.may_complete) and has_completed(self.record, self.tasks.values()):
             self._set(healthy=True, healthy_at_ns=now_ns)
-        since_ns = self._healthy_since_ns() if self._judging else None
-        at_ns = 0
+        self._update_healthy_timer(health.min_healthy_ns, effects)
+
+    def _update_healthy_timer(self, min_healthy_ns: int, effects: list[Effect]) -> None:
+        """Set the timer to `min_healthy_ns` after the tasks and checks became good, or cancel it if they are not."""
+        since_ns = self._healthy_since_ns() if self._may_become_healthy else None
+        at_ns = 0  # no timer
         if since_ns is not None:
-            # it is 0 for an allocation without tasks
-            at_ns = (since_ns or self.record.begun_ns) + health.min_healthy_ns
-        if at_ns == self._healthy_at_ns:
+            # `since_ns` is 0 for an allocation without tasks
+            at_ns = (since_ns or self.record.begun_ns) + min_healthy_ns
+        if at_ns == self._healthy_timer_ns:
             return
-        self._healthy_at_ns = at_ns
+        self._healthy_timer_ns = at_ns
         if at_ns:
             effects.append(SetTimer(timer=Timer.HEALTHY, at_ns=at_ns))
         else:
@@ -478,13 +501,13 @@ class AllocCore:
         return healthy_since_ns(self.tasks.values(), rules, self._checked.good_since_ns) if rules else None
 
     def _miss_deadline(self, now_ns: int) -> None:
-        if self._judging and self.record.healthy is None and not self.pauses:
+        if self._may_become_healthy and self.record.healthy is None and not self.pauses:
             why = why_not(self.tasks.values(), self._checked.why_not)
             self._unhealthy(now_ns, f"Not healthy within healthy_deadline: {why}")
 
     def _unhealthy(self, now_ns: int, reason: str) -> None:
         self._set(healthy=False, healthy_at_ns=now_ns)
-        for task in self._of(Role.MAIN):
+        for task in self._tasks_with(Role.MAIN):
             task.step(i.Note(event=task_events.unhealthy(now_ns, reason)), now_ns)
 
 
@@ -536,5 +559,6 @@ def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[lis
 def fail(tasks: Iterable[TaskCore], failure: i.CheckFailed, now_ns: int) -> list[Effect]:
     """Stop the running tasks that a failing check belongs to, as if they had failed."""
     running = [task for task in tasks if task.is_running]
+    # a failure that names no task affects all of them
     affected = [task for task in running if failure.task in ("", task.spec.name)]
     return [effect for task in affected for effect in task.step(i.Fail(reason=failure.reason), now_ns)]

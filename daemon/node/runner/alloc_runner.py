@@ -76,7 +76,7 @@ class AllocRunner:
         self._has_rebooted = self._restored and deps.rebooted
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
-        self._timers = Timers(self._timer)
+        self._timers = Timers(self._on_timer)
         self._make_parts()
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
@@ -85,7 +85,7 @@ class AllocRunner:
         #: the core's record is newer than the one on disk.
         self._dirty = False
         #: the allocation itself must be stored too, and not only its record.
-        self._whole = record is None
+        self._must_store_alloc = record is None
         #: set when the allocation is done.
         self.done = asyncio.Event()
         if self.core.record.phase == AllocPhase.DONE:
@@ -198,7 +198,7 @@ class AllocRunner:
     def is_paused_by(self, key: str) -> bool:
         return key in self.core.pauses and self._is_idle
 
-    def _timer(self, task: str, timer: Timer) -> None:
+    def _on_timer(self, task: str, timer: Timer) -> None:
         if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
             self._scope.spawn(self._services.drain_requests(self.placed), "request draining")
             return
@@ -219,7 +219,11 @@ class AllocRunner:
         await keep_running("allocation", self._run, of=self.alloc_id, on_failure=self._reset)
 
     def _reset(self, error: Exception) -> None:
-        """Drop the answers to effects, which `Resume` repeats, and keep what the servers and users have asked for."""
+        """Prepare to resume from the record after an internal error.
+
+        Queued requests of servers and users are kept. Queued answers to effects are dropped, because `Resume` repeats
+        those effects.
+        """
         requests = [input for input in self._inputs if isinstance(input, _REQUESTS)]
         self._inputs = deque((self.placed, *requests))
         self._restored = True
@@ -277,10 +281,10 @@ class AllocRunner:
             input = self._inputs.popleft()
             if isinstance(input, Placed):
                 effects += self._update(input)
-                self._whole = True
+                self._must_store_alloc = True
             else:
                 effects += self.core.step(input, self._deps.now_ns())
-        if self._whole or self._dirty or self.core.record is not before:
+        if self._must_store_alloc or self._dirty or self.core.record is not before:
             await self._store()
         for effect in effects:
             await self._do(effect)
@@ -290,8 +294,8 @@ class AllocRunner:
 
     def _update(self, placed: Placed) -> list[Effect]:
         """Take the servers' new version of the allocation, which may stop it, or give it another address."""
-        has_moved = not self.placed.addresses.issubset(placed.addresses)
-        # the servers may not know its address yet
+        has_new_address = not self.placed.addresses.issubset(placed.addresses)
+        # keep the allocation's own network, whose address the servers may not know yet
         self.placed = placed.connected(self.placed.network) if self.placed.network else placed
         alloc = placed.alloc
         effects = self.core.update(
@@ -305,9 +309,10 @@ class AllocRunner:
             )
             stop = i.Stop(reason=reason, no_delay=alloc.desired_transition.no_shutdown_delay)
             effects += self.core.step(stop, self._deps.now_ns())
-        elif has_moved and self.core.record.phase in (AllocPhase.PREPARING, AllocPhase.RUNNING):
+        elif has_new_address and self.core.record.phase in (AllocPhase.PREPARING, AllocPhase.RUNNING):
             effects.append(Prepare(again=True))
-            # tasks may listen at the old address, or tell it to their peers. Batch work would lose its progress
+            # Tasks may listen at the old address, or have told it to their peers, so they restart.
+            # Batch tasks do not, because they would lose their progress.
             if not placed.is_batch:
                 restart = i.RestartTasks(reason="The node has a new address", with_sidecars=True)
                 effects += self.core.step(restart, self._deps.now_ns())
@@ -317,11 +322,11 @@ class AllocRunner:
         """Store the record, and tell the tasks whether they may start."""
         problem = ""
         try:
-            if self._whole:
+            if self._must_store_alloc:
                 await self._deps.store.put_alloc(self.placed.alloc, self.placed.job, self.core.record)
             else:
                 await self._deps.store.put_record(self.alloc_id, self.core.record)
-            self._dirty = self._whole = False
+            self._dirty = self._must_store_alloc = False
         except (sqlite3.Error, EncampError) as error:
             if not self._dirty:
                 log.error("allocation %s: its state cannot be stored: %s", self.alloc_id, error)
@@ -354,6 +359,7 @@ class AllocRunner:
                 raise TypeError(f"unknown effect {type(effect).__name__}")
 
     async def _prepare(self, *, again: bool) -> None:
+        """Set up directories and network, and post the result. `again`: it is a repetition, which posts no result."""
         try:
             if network := await self._setup.prepare(self.placed, again=again):
                 self.placed = self.placed.connected(network)
@@ -375,15 +381,19 @@ class AllocRunner:
         update = client_update(self.core, self.placed.alloc)
         if update != self._logged:
             self._log(update)
-        rendered = {name: runner.context.delivered.env for name, runner in self._task_runners.items()}
-        for name in rendered:
-            handle = self.core.tasks[name].record.handle
-            if handle is not None and handle.port:
-                rendered[name] = {**rendered[name], IMAGE_PORT: str(handle.port)}
-        instances = self._services.sync(self.placed, rendered)
+        instances = self._services.sync(self.placed, self._service_variables())
         if (update, instances) != self._reported:
             self._reported = update, instances
             self._deps.report(update, instances)
+
+    def _service_variables(self) -> dict[str, dict[str, str]]:
+        """By task, the variables that its services may use: its delivered environment, and its image's port."""
+        variables = {name: runner.context.delivered.env for name, runner in self._task_runners.items()}
+        for name in variables:
+            handle = self.core.tasks[name].record.handle
+            if handle is not None and handle.port:
+                variables[name] = {**variables[name], IMAGE_PORT: str(handle.port)}
+        return variables
 
     def _log(self, update: Allocation) -> None:
         status, events = news(self._logged, update)
@@ -435,17 +445,17 @@ class AllocRunner:
     async def pull_image(self, task: str, image: str, policy: str) -> bool:
         """Get an image with the job's rights. Returns whether it is new for `task`. Raises NotFound, DriverError."""
         job = self.placed.job
-        names = [each.name for each in self.placed.group.tasks if "image" in each.config]
+        containers = [each.name for each in self.placed.group.tasks if "image" in each.config]
         # if `task` has no container here, the driver of any other container can pull
-        name = task if task in names else next(iter(names), "")
-        runner = self._task_runners.get(name)
+        puller = task if task in containers else next(iter(containers), "")
+        runner = self._task_runners.get(puller)
         if runner is None or self.done.is_set():
             raise NotFound(f"allocation {self.alloc_id} has no container")
-        id_ = runner.id_of(self.core.tasks[name].record.attempt)
-        is_replaced, differs = await runner.driver().pull_image(
+        id_ = runner.id_of(self.core.tasks[puller].record.attempt)
+        has_replaced_image, runs_other_image = await runner.driver().pull_image(
             id_, image, policy, job.namespace if job.restricted else ""
         )
-        return differs if name == task else is_replaced
+        return runs_other_image if puller == task else has_replaced_image
 
     async def images(self) -> dict[str, tuple[str, ...]]:
         """The digests of its running containers' images, by their names in the job. Raises: DriverError."""
@@ -457,7 +467,7 @@ class AllocRunner:
         return digests
 
     async def check_replaceable(self) -> None:
-        """Raises Conflict if its tasks run only thanks to the files and secrets that they have already."""
+        """Raises Conflict if a replacement could not start, e.g. because a secret or an artifact is gone by now."""
         for name, runner in list(self._task_runners.items()):
             if self.is_leaving or not self.core.tasks[name].record.state.started_at_ns:
                 continue

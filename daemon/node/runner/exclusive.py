@@ -38,9 +38,11 @@ def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> li
     needs = exclusive(alloc)
 
     def follows(other: Allocation, is_leaving: bool) -> bool:
+        # with start-first, the predecessor (`overlaps`) keeps running until this allocation is healthy
         if other.id == alloc.previous_allocation and other.id != alloc.overlaps:
             return True
-        if (other.create_index, other.id) >= (alloc.create_index, alloc.id):
+        is_older = (other.create_index, other.id) < (alloc.create_index, alloc.id)  # the id breaks ties
+        if not is_older:
             return False
         same_name = other.name == alloc.name and other.namespace == alloc.namespace
         if is_leaving and same_name:

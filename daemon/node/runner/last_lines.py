@@ -30,10 +30,12 @@ def end(root: Path, task: str) -> Place:
 def read(root: Path, task: str, after: Place | None, redact: Callable[[str], str] | None = None) -> str:
     """The last lines that were written after a place in the log. `redact` removes secrets. Blocking."""
     with closing(LogReader(root, task, "stderr")) as reader:
-        data = reader.last(_BYTES, after or Place(-1, 0))
+        start_of_log = Place(-1, 0)
+        data = reader.last(_BYTES, after or start_of_log)
     if redact is None:
         return readable(data)
-    # only a whole secret is recognised: so before lines are changed or cut, and not in a line without its start
+    # Only a whole secret is recognised. So redact before `readable` changes the lines, and drop a first line whose
+    # beginning may have been cut off.
     if len(data) >= _BYTES:
         data = data.partition(b"\n")[2]
     return readable(redact(_ESCAPES.sub("", data.decode(errors="replace"))).encode())

@@ -75,7 +75,7 @@ def decide(
 
 
 def in_place_of_a_replacement(policy: RestartPolicy, window: Window) -> Verdict:
-    """For a task without attempts, whose allocation the servers would replace if they could be reached."""
+    """Restart a task that has no restarts left, because no server can be reached to replace its allocation."""
     reason = "No restart is left, but no server can be reached to reschedule the allocation"
     return Verdict(
         restart=True, delay_ns=max(policy.delay_ns, RestartPolicy().delay_ns), reason=reason, window=window

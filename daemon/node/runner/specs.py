@@ -145,7 +145,8 @@ def writes_volumes(group: TaskGroup, task: Task) -> bool:
 
 
 def _pause_timeout_ns(group: TaskGroup, task: Task, max_kill_timeout_ns: int | None) -> int:
-    # the servers rely on the kill timeout of a group that fences itself
+    """How long a pause waits for a task that is still saving its data; 0: only its kill timeout applies."""
+    # a group that stops itself when it is disconnected gets no extra time: the servers count on its kill timeout
     if not writes_volumes(group, task) or group.self_stop_limit_ns is not None:
         return 0
     if max_kill_timeout_ns is None:

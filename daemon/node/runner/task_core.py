@@ -84,11 +84,11 @@ class TaskCore:
         return ends[-1].signal == SIGKILL or ends[-1].exit_code == 128 + SIGKILL
 
     def needs_leader(self) -> bool:
-        """Whether a failure now may end the allocation, so that only the servers could bring its work back."""
+        """Whether the task has no restarts left, so that after a failure the servers must replace its allocation."""
         policy = self.spec.policy
         record = self.record
         ended_by_boot = self._predates_boot and record.phase == Phase.RUNNING
-        if record.killed or self._comes_again or ended_by_boot:
+        if record.killed or self._is_restart_requested or ended_by_boot:
             return False
         return self.spec.is_rescheduled and policy.mode != "delay" and record.window.count >= policy.attempts
 
@@ -98,7 +98,7 @@ class TaskCore:
         Raises: InvariantBroken when the input is not possible in the current phase.
         """
         if isinstance(input, i.Note):
-            self._event(input.event)
+            self._add_event(input.event)
             return []
         attempt = getattr(input, "attempt", None)
         if attempt is not None and attempt != self.record.attempt:
@@ -114,15 +114,12 @@ class TaskCore:
         return move(self, input, now_ns)
 
     def _await_turn(self) -> None:
-        """Make a task that was about to start wait for its turn again.
-
-        After a reboot, the tasks start in the order of their lifecycle hooks, also those that were on their way.
-        """
+        """After a reboot, send a task that was about to start back to WAITING, so that the lifecycle order holds."""
         self._predates_boot = True
         if self.record.phase == Phase.BACKOFF:
             self._wait_again()
         elif self.record.phase == Phase.STARTING:
-            self._phase(Phase.ABORTING, after=After.AGAIN)
+            self._set_phase(Phase.ABORTING, after=After.AGAIN)
         elif self.record.after in (After.LAUNCH, After.BACKOFF):
             self._set(after=After.AGAIN)
 
@@ -159,20 +156,20 @@ class TaskCore:
     def _set(self, **changes: Any) -> None:
         self.record = msgspec.structs.replace(self.record, **changes)
 
-    def _phase(self, phase: Phase, **changes: Any) -> None:
+    def _set_phase(self, phase: Phase, **changes: Any) -> None:
         state = self.record.state
         name = _STATE_NAMES[phase]
         if phase == Phase.ENDING and (self.record.killed or self.record.after == After.DEAD):
-            name = state.state  # it is dead only after everything that was left of it is removed
+            name = state.state  # keep the reported state: the task will not start again, but is not dead yet
         if name != state.state:
             state = msgspec.structs.replace(state, state=name)
         self._set(phase=phase, state=state, **changes)
 
-    def _event(self, event: TaskEvent) -> None:
+    def _add_event(self, event: TaskEvent) -> None:
         state = self.record.state
         self._set(state=msgspec.structs.replace(state, events=task_events.with_event(state, event)))
 
-    def _state(self, **changes: Any) -> None:
+    def _set_state(self, **changes: Any) -> None:
         self._set(state=msgspec.structs.replace(self.record.state, **changes))
 
     # effects on the current attempt
@@ -194,29 +191,29 @@ class TaskCore:
         )
 
     def _start(self, now_ns: int) -> list[Effect]:
-        self._phase(Phase.STARTING, attempt=self.record.attempt + 1, handle=None, after=After.NOTHING)
+        self._set_phase(Phase.STARTING, attempt=self.record.attempt + 1, handle=None, after=After.NOTHING)
         if self.record.attempt == 1:
-            self._event(task_events.setup(now_ns))
+            self._add_event(task_events.setup(now_ns))
         return [self._launch()]
 
     def _dead(self, now_ns: int) -> None:
-        self._phase(Phase.DEAD, handle=None, after=After.NOTHING)
-        self._state(finished_at_ns=task_events.ended_ns(self.record.state) or now_ns)
+        self._set_phase(Phase.DEAD, handle=None, after=After.NOTHING)
+        self._set_state(finished_at_ns=task_events.ended_ns(self.record.state) or now_ns)
 
     def _wait_again(self) -> None:
-        self._phase(Phase.WAITING, handle=None, after=After.NOTHING, is_anew=True)
-        self._state(failed=False, finished_at_ns=0)
+        self._set_phase(Phase.WAITING, handle=None, after=After.NOTHING, is_anew=True)
+        self._set_state(failed=False, finished_at_ns=0)
 
     @property
-    def _comes_again(self) -> bool:
+    def _is_restart_requested(self) -> bool:
         """True when a user restarts the task and it has not been killed since."""
         record = self.record
         return not record.killed and (record.after == After.AGAIN or record.phase == Phase.RESTARTING)
 
     def _begin_stop(self, now_ns: int) -> list[Effect]:
-        self._phase(Phase.RESTARTING if self._comes_again else Phase.STOPPING)
+        self._set_phase(Phase.RESTARTING if self._is_restart_requested else Phase.STOPPING)
         why = self.record.kill_why
-        self._event(task_events.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
+        self._add_event(task_events.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
         return [self._stop_effect()]
 
     @property
@@ -227,10 +224,10 @@ class TaskCore:
         """Stop after the `pre_stop` command, if there is one."""
         if not self.spec.pre_stop_ns:
             return self._begin_stop(now_ns)
-        self._phase(
+        self._set_phase(
             Phase.DELAYING, stop_at_ns=now_ns + self.spec.pre_stop_ns, pre_stop_attempt=self.record.attempt
         )
-        self._event(task_events.pre_stop(now_ns, self.spec.pre_stop_ns))
+        self._add_event(task_events.pre_stop(now_ns, self.spec.pre_stop_ns))
         return self._delay_effects(now_ns)
 
     def _delay_effects(self, now_ns: int) -> list[Effect]:
@@ -247,25 +244,25 @@ class TaskCore:
     def _launched(self, input: i.Launched, now_ns: int) -> list[Effect]:
         self._predates_boot = False
         aborting = self.record.phase == Phase.ABORTING
-        self._phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
+        self._set_phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
         if not aborting:
             self._set(paused=None)
-        self._event(task_events.started(now_ns))
-        self._state(started_at_ns=now_ns)
+        self._add_event(task_events.started(now_ns))
+        self._set_state(started_at_ns=now_ns)
         return self._begin_stop(now_ns) if aborting else []
 
     def _launch_failed(self, input: i.LaunchFailed, now_ns: int) -> list[Effect]:
         if input.setup:
-            self._event(task_events.note(input.event_type, now_ns, input.message))
+            self._add_event(task_events.note(input.event_type, now_ns, input.message))
         else:
-            self._event(task_events.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
+            self._add_event(task_events.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
         return self._ended(input, now_ns, successful=False, recoverable=input.recoverable)
 
     def _aborted(self, _input: i.Aborted, now_ns: int) -> list[Effect]:
-        if self._comes_again:
+        if self._is_restart_requested:
             self._wait_again()
             return []
-        self._event(task_events.killed(now_ns))
+        self._add_event(task_events.killed(now_ns))
         self._dead(now_ns)
         return []
 
@@ -279,34 +276,34 @@ class TaskCore:
 
     def _lost(self, input: i.Lost, now_ns: int) -> list[Effect]:
         if input.rebooted and self.record.phase in (Phase.RUNNING, Phase.RESTARTING):
-            return self._restarted(now_ns, input.message)
+            return self._restart_without_policy(now_ns, input.message)
         result = ExitResult(error=input.message)
         return self._exited(i.Exited(attempt=input.attempt, result=result, jitter=input.jitter), now_ns)
 
-    def _restarted(self, now_ns: int, why: str) -> list[Effect]:
-        """Start again in its turn, without asking the restart policy."""
-        self._phase(
+    def _restart_without_policy(self, now_ns: int, why: str) -> list[Effect]:
+        """Destroy the attempt; the task then waits until its lifecycle lets it start. The policy does not count it."""
+        self._set_phase(
             Phase.ENDING, after=After.AGAIN, handle=None, other_restarts=self.record.other_restarts + 1
         )
-        self._event(task_events.restarting(now_ns, 0, why, self.record.other_restarts))
-        self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
+        self._add_event(task_events.restarting(now_ns, 0, why, self.record.other_restarts))
+        self._set_state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
         return [self._destroy()]
 
     def _fail(self, input: i.Fail, now_ns: int) -> list[Effect]:
-        self._event(task_events.restart_signaled(now_ns, input.reason))
+        self._add_event(task_events.restart_signaled(now_ns, input.reason))
         self._set(after=After.FAILED)
         return self._wind_down(now_ns)
 
     def _exited(self, input: i.Exited, now_ns: int) -> list[Effect]:
-        # a power cut is no failure, whatever exit code an engine invents for it. But a batch task may have done its
-        # work, so its policy decides
-        is_unfinished = self.spec.on_success or (self.spec.is_repeatable and not input.result.successful)
-        if input.rebooted and is_unfinished and self.record.phase == Phase.RUNNING:
-            return self._restarted(now_ns, task_events.REBOOTED)
+        # A service task that a reboot has ended has not failed, whatever exit code the engine reports, and restarts.
+        # A batch task may have done its work already, so its restart policy decides, further below.
+        must_run_again = self.spec.on_success or (self.spec.is_repeatable and not input.result.successful)
+        if input.rebooted and must_run_again and self.record.phase == Phase.RUNNING:
+            return self._restart_without_policy(now_ns, task_events.REBOOTED)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
-        is_failure = not (input.result.successful or self.record.killed or self._comes_again)
+        is_failure = not (input.result.successful or self.record.killed or self._is_restart_requested)
         stderr = input.stderr if is_failure else ""
-        self._event(task_events.terminated(at_ns, input.result, stderr, input.memory_limit_mb))
+        self._add_event(task_events.terminated(at_ns, input.result, stderr, input.memory_limit_mb))
         successful = input.result.successful and self.record.after != After.FAILED
         return self._ended(input, now_ns, successful=successful, recoverable=True)
 
@@ -317,14 +314,14 @@ class TaskCore:
         effects: list[Effect] = []
         if self.record.phase == Phase.DELAYING:
             effects.append(CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY))
-        if self._comes_again:
+        if self._is_restart_requested:
             reason = task_events.restart_reason(self.record.state)
-            return [*effects, *self._restarted(now_ns, reason)]
+            return [*effects, *self._restart_without_policy(now_ns, reason)]
         effects.append(self._destroy())
         if self.record.killed:
             if isinstance(input, i.Exited):
-                self._event(task_events.killed(now_ns))
-            self._phase(Phase.ENDING, after=After.DEAD, handle=None)
+                self._add_event(task_events.killed(now_ns))
+            self._set_phase(Phase.ENDING, after=After.DEAD, handle=None)
             return effects
         verdict = decide(
             self.spec.policy,
@@ -337,16 +334,16 @@ class TaskCore:
         )
         if verdict.failed and recoverable and input.is_cut_off and self.spec.is_rescheduled:
             verdict = in_place_of_a_replacement(self.spec.policy, self.record.window)
-        self._judged(verdict, now_ns)
+        self._apply_verdict(verdict, now_ns)
         return effects
 
-    def _judged(self, verdict: Verdict, now_ns: int) -> None:
+    def _apply_verdict(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:
-            self._event(
+            self._add_event(
                 task_events.restarting(now_ns, verdict.delay_ns, verdict.reason, self.record.other_restarts)
             )
-            self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
-            self._phase(
+            self._set_state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
+            self._set_phase(
                 Phase.ENDING,
                 after=After.BACKOFF,
                 window=verdict.window,
@@ -355,10 +352,10 @@ class TaskCore:
             )
             return
         if verdict.failed:
-            self._event(task_events.not_restarting(now_ns, verdict.reason, fails=True))
-        self._state(failed=verdict.failed)
+            self._add_event(task_events.not_restarting(now_ns, verdict.reason, fails=True))
+        self._set_state(failed=verdict.failed)
         self._set(after=After.DEAD)
-        self._phase(Phase.ENDING, handle=None)
+        self._set_phase(Phase.ENDING, handle=None)
 
     def _destroyed(self, _input: i.Destroyed, now_ns: int) -> list[Effect]:
         if self.record.killed or self.record.after == After.DEAD:
@@ -369,7 +366,7 @@ class TaskCore:
             return []
         if self.record.after == After.LAUNCH:
             return self._start(now_ns)
-        self._phase(Phase.BACKOFF, after=After.NOTHING)
+        self._set_phase(Phase.BACKOFF, after=After.NOTHING)
         return [SetTimer(task=self.spec.name, timer=Timer.RESTART, at_ns=self.record.restart_at_ns)]
 
     def _restart_due(self, _input: i.RestartDue, now_ns: int) -> list[Effect]:
@@ -378,14 +375,14 @@ class TaskCore:
     def _delay_over(self, _input: i.ShutdownDelayOver, now_ns: int) -> list[Effect]:
         if not self._is_in_pre_stop:
             return self._pre_stop(now_ns)
-        self._event(task_events.pre_stop_failed(now_ns, "it did not end in time"))
+        self._add_event(task_events.pre_stop_failed(now_ns, "it did not end in time"))
         return self._begin_stop(now_ns)
 
     def _pre_stop_ended(self, input: i.PreStopEnded, now_ns: int) -> list[Effect]:
         if not self._is_in_pre_stop:
             return []
         if input.problem:
-            self._event(task_events.pre_stop_failed(now_ns, input.problem))
+            self._add_event(task_events.pre_stop_failed(now_ns, input.problem))
         return [CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY), *self._begin_stop(now_ns)]
 
     def _late_timer(self, _input: i.TaskInput, _now_ns: int) -> list[Effect]:
@@ -396,16 +393,16 @@ class TaskCore:
         if before.phase == Phase.DEAD:
             return []
         if input.reason is not None and not before.killed:
-            self._event(input.reason)
+            self._add_event(input.reason)
         self._set(killed=True, kill_why=before.kill_why or input.why)
         if input.fails:
-            self._state(failed=True)
+            self._set_state(failed=True)
         match before.phase:
             case Phase.WAITING:
                 self._dead(now_ns)
                 return []
             case Phase.BACKOFF:
-                self._event(task_events.killed(now_ns))
+                self._add_event(task_events.killed(now_ns))
                 self._dead(now_ns)
                 return [CancelTimer(task=self.spec.name, timer=Timer.RESTART)]
             case Phase.STARTING:
@@ -418,16 +415,16 @@ class TaskCore:
                 cancel = CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY)
                 return [cancel, *self._begin_stop(now_ns)]
             case Phase.RESTARTING:
-                self._phase(Phase.STOPPING)  # the driver is stopping it already
+                self._set_phase(Phase.STOPPING)  # the driver is stopping it already
                 return []
             case Phase.ENDING:
-                self._phase(Phase.ENDING, after=After.DEAD)
+                self._set_phase(Phase.ENDING, after=After.DEAD)
                 return []
             case _:
                 return []
 
     def _abort(self) -> list[Effect]:
-        self._phase(Phase.ABORTING)
+        self._set_phase(Phase.ABORTING)
         return [Abort(task=self.spec.name, attempt=self.record.attempt)]
 
     def _wind_down(self, now_ns: int) -> list[Effect]:
@@ -436,15 +433,15 @@ class TaskCore:
 
     def _delay(self, now_ns: int) -> list[Effect]:
         stop_at_ns = now_ns + self.spec.shutdown_delay_ns
-        self._phase(Phase.DELAYING, stop_at_ns=stop_at_ns)
-        self._event(task_events.shutdown_delay(now_ns, self.spec.shutdown_delay_ns))
+        self._set_phase(Phase.DELAYING, stop_at_ns=stop_at_ns)
+        self._add_event(task_events.shutdown_delay(now_ns, self.spec.shutdown_delay_ns))
         return self._delay_effects(now_ns)
 
     def _take_down(self, input: i.TakeDown, now_ns: int) -> list[Effect]:
         phase = self.record.phase
         if self.record.killed or phase == Phase.WAITING:
             return []
-        self._event(task_events.restart_requested(now_ns, input.reason))
+        self._add_event(task_events.restart_requested(now_ns, input.reason))
         self._set(after=After.AGAIN)
         if input.reason == PAUSE_REASON and self.record.handle is not None:
             self._set(paused=self.record.handle)

@@ -25,18 +25,19 @@ REBOOTED = "The machine was restarted; the task starts again"
 
 def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
     """The state's events plus a new one, without the oldest. Only the newest exit keeps its standard error."""
-    before = state.events
+    kept = state.events
     if event.type == EventType.TERMINATED:
-        before = tuple(_without_stderr(each) if STDERR in each.details else each for each in before)
-    if before and PROGRESS in event.details and PROGRESS in before[-1].details:
-        before = before[:-1]
-    # a check that keeps changing must not displace the events that explain a restart
+        kept = tuple(_without_stderr(each) if STDERR in each.details else each for each in kept)
+    # a progress event replaces the progress event just before it
+    if kept and PROGRESS in event.details and PROGRESS in kept[-1].details:
+        kept = kept[:-1]
+    # check events and other events have separate limits, so that a flapping check cannot displace the others
     is_check = event.type in CHECK_EVENTS
-    alike = [at for at, each in enumerate(before) if (each.type in CHECK_EVENTS) == is_check]
-    if len(alike) >= EVENTS_MAX:
-        oldest = alike[0]
-        before = before[:oldest] + before[oldest + 1 :]
-    return (*before, event)
+    same_kind_indexes = [at for at, each in enumerate(kept) if (each.type in CHECK_EVENTS) == is_check]
+    if len(same_kind_indexes) >= EVENTS_MAX:
+        oldest = same_kind_indexes[0]
+        kept = kept[:oldest] + kept[oldest + 1 :]
+    return (*kept, event)
 
 
 def _without_stderr(event: TaskEvent) -> TaskEvent:

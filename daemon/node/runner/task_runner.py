@@ -32,9 +32,9 @@ from daemon.node.runner.hooks.chain import HookChain
 from daemon.node.runner.output import flush_output
 from daemon.node.runner.patient_stop import stop_patiently
 from daemon.node.runner.specs import role_of, runs_for_ever
-from daemon.node.runner.taskconfig import build, task_id
+from daemon.node.runner.taskconfig import Placed, Start, build, task_id
 from daemon.node.serve.logs import Place
-from plugins.driver import ConfigError, DriverError, ExitResult, TaskHandle, TaskNotFound
+from plugins.driver import ConfigError, DriverError, ExitResult, TaskConfig, TaskHandle, TaskNotFound
 
 log = logging.getLogger("encamp.node")
 
@@ -75,15 +75,15 @@ class TaskRunner:
         #: end of the standard error log when the attempt started; None: the whole log may belong to the attempt.
         self._stderr_start: Place | None = None
         #: the attempt whose launch has been answered.
-        self._answered = 0
+        self._answered_attempt = 0
         #: the last attempt that was called off.
-        self._aborted = 0
+        self._aborted_attempt = 0
         scope.spawn(self._work(), f"{context.name}/effects")
 
     def do(self, effect: TaskEffect) -> None:
         """Execute this effect after all earlier ones."""
         if isinstance(effect, Abort):
-            self._aborted = effect.attempt
+            self._aborted_attempt = effect.attempt
             if self._launch is not None:
                 self._launch.cancel()
         self._queue.put_nowait(effect)
@@ -123,14 +123,14 @@ class TaskRunner:
             if pre_stop is not None:
                 pre_stop.cancel()
             match effect:
-                case Launch() if effect.attempt == self._aborted:
+                case Launch() if effect.attempt == self._aborted_attempt:
                     pass  # called off while it was still in the queue
                 case Launch():
                     self._launch = self._scope.spawn(self._start(effect), f"{self._name}/launch")
                     await asyncio.wait([self._launch])
                     self._launch = None
                 case Abort():
-                    if self._answered != effect.attempt:
+                    if self._answered_attempt != effect.attempt:
                         await self._destroy(effect.attempt)
                         self._post(i.Aborted(attempt=effect.attempt))
                 case Recover():
@@ -140,21 +140,24 @@ class TaskRunner:
                 case StopTask():
                     await self._stop(effect)
                 case Destroy():
-                    if self._stays(effect.paused) == self.id_of(effect.attempt):
-                        self._end_wait()
+                    if self._kept_container_id(effect.paused) == self.id_of(effect.attempt):
+                        self._stop_watching()
                     else:
                         await self._destroy(effect.attempt)
                     self._post(i.Destroyed(attempt=effect.attempt))
                 case _:
                     raise TypeError(f"unknown effect {type(effect).__name__}")
 
-    def _stays(self, paused: TaskHandle | None) -> str:
-        """The id of a paused attempt whose stopped container keeps its image and its anonymous volumes, or ""."""
+    def _kept_container_id(self, paused: TaskHandle | None) -> str:
+        """The id of the paused attempt if it is a container, or "".
+
+        A stopped container is kept during the pause, so that its image and its anonymous volumes are not removed.
+        """
         return paused.task_id if paused is not None and paused.driver in ("docker", "podman") else ""
 
     async def release(self, paused: TaskHandle | None) -> None:
         """Destroy the container that a pause has kept, when the next attempt runs or the allocation ends."""
-        if id_ := self._stays(paused):
+        if id_ := self._kept_container_id(paused):
             try:
                 await self.driver().destroy(id_)
             except (DriverError, EncampError, TimeoutError) as error:
@@ -166,6 +169,7 @@ class TaskRunner:
         """Launch an attempt, and tell the core how that went."""
         attempt = effect.attempt
         placed = self.context.placed()
+        # restored batch work may have completed already, so give the servers time to say so
         if placed.is_batch and not self._confirmed.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CONFIRM_WAIT_S):
@@ -179,26 +183,26 @@ class TaskRunner:
             log.exception("start of task %s failed", self.id_of(attempt))
             answer = self._failed(attempt, f"unexpected {type(error).__name__}: {error}")
         if isinstance(answer, i.LaunchFailed):
-            # on a full disk the error may pass, whatever the driver has made of it
-            may_pass = answer.recoverable or bool(await self.context.lack_of_space())
-            if may_pass:
+            # a full disk makes any error recoverable, whatever the driver says
+            is_recoverable = answer.recoverable or bool(await self.context.lack_of_space())
+            if is_recoverable:
                 answer = replace(answer, recoverable=True, is_cut_off=await self._is_cut_off())
-        self._answered = attempt
+        self._answered_attempt = attempt
         if isinstance(answer, i.Launched):
-            self._wait_for_end(attempt)
-            self._running(attempt, recovered=False)
-            if self._stays(effect.resumes):
+            self._start_watching(attempt)
+            self._on_running(attempt, recovered=False)
+            if self._kept_container_id(effect.resumes):
                 self._scope.spawn(self.release(effect.resumes), f"{self._name}/release")
         self._post(answer)
 
     async def _is_cut_off(self) -> bool:
-        """Whether a failure now would need the servers, and no leader responds.
+        """Whether only the servers could replace the failed task, and no leader responds.
 
-        The servers may have gone a moment ago, so a task gives up only after a leader has responded.
+        The leader is asked now, because contact may have been lost only a moment ago.
         """
         return self._needs_leader() and not await self._deps.reaches_leader()
 
-    def _running(self, attempt: int, *, recovered: bool) -> None:
+    def _on_running(self, attempt: int, *, recovered: bool) -> None:
         driver = self.driver()
         id_ = self.id_of(attempt)
         self.hooks.poststart(Running(driver, id_, recovered=recovered))
@@ -212,7 +216,7 @@ class TaskRunner:
 
     async def _try_start(self, attempt: int, resumes: TaskHandle | None) -> i.Launched | i.LaunchFailed:
         """Run the prestart hooks, build the configuration, and call the driver."""
-        # before the first attempt, the allocation's directories have just been written
+        # the first attempt normally skips this wait: the allocation's directories were just written, so there is space
         if attempt > 1 or self.context.unstored:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SPACE_WAIT_S):
@@ -232,10 +236,7 @@ class TaskRunner:
             start.has_run = "image" in self.context.task.config and self._deps.has_run(placed, self._name)
             start.resumes = resumes
             if placed.group.volumes:
-                volumes = {**start.volumes, **self._deps.view().host_volumes}
-                sources = {source_of(each, placed.alloc.index) for each in placed.group.volumes.values()}
-                paths = [volume.path for name, volume in volumes.items() if name in sources]
-                await asyncio.to_thread(self._deps.check_mounted, paths)
+                await self._check_volumes_mounted(placed, start)
             config = await asyncio.to_thread(
                 build, placed, self._name, attempt, start, layout=self._layout, node=self._deps.view()
             )
@@ -250,6 +251,18 @@ class TaskRunner:
         self._stderr_start = (
             await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
         )
+        return await self._start_in_driver(driver, config, attempt)
+
+    async def _check_volumes_mounted(self, placed: Placed, start: Start) -> None:
+        """Raises OSError if the disk of one of the group's host volumes is no longer mounted."""
+        volumes = {**start.volumes, **self._deps.view().host_volumes}
+        sources = {source_of(each, placed.alloc.index) for each in placed.group.volumes.values()}
+        paths = [volume.path for name, volume in volumes.items() if name in sources]
+        await asyncio.to_thread(self._deps.check_mounted, paths)
+
+    async def _start_in_driver(
+        self, driver: RemoteDriver, config: TaskConfig, attempt: int
+    ) -> i.Launched | i.LaunchFailed:
         try:
             handle = await driver.start(config)
             return i.Launched(attempt=attempt, handle=handle, stderr_start=self._stderr_start)
@@ -273,12 +286,12 @@ class TaskRunner:
 
     # end
 
-    def _wait_for_end(self, attempt: int, *, rebooted: bool = False) -> asyncio.Task[None]:
-        self._end_wait()
+    def _start_watching(self, attempt: int, *, rebooted: bool = False) -> asyncio.Task[None]:
+        self._stop_watching()
         self._waiter = self._scope.spawn(self._watch(attempt, rebooted), f"{self._name}/wait")
         return self._waiter
 
-    def _end_wait(self) -> None:
+    def _stop_watching(self) -> None:
         self.hooks.cancel_poststart()
         if self._waiter is not None:
             self._waiter.cancel()
@@ -287,25 +300,16 @@ class TaskRunner:
     async def _watch(self, attempt: int, rebooted: bool) -> None:
         """Wait for the end of an attempt, and post `Exited`."""
         began_ns = self._deps.now_ns()
-        tries = 0
-        while True:
-            try:
-                result = await self.driver().wait(self.id_of(attempt))
-                break
-            except TaskNotFound as error:
-                result = ExitResult(error=f"exit status unknown: {error.message}")
-                break
-            except Exception as error:
-                tries += 1
-                await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+        result = await self._exit_result(attempt)
         if rebooted and result.successful and self._deps.now_ns() - began_ns < _FOUND_ENDED_NS:
-            # the shutdown's own signal may have ended it, and nobody has flushed its files
+            # An exit that is known so soon has happened before the reboot. It is not trusted as a success: the
+            # shutdown's signal may have caused it, and the task's files were not flushed.
             result = ExitResult(
                 error="it exited with 0, but the machine went down before the agent had seen that"
             )
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)
-        ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
+        ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0  # 0: just now
         placed = self.context.placed()
         if result.successful and not runs_for_ever(placed.job, placed.group, role_of(self.context.task)):
             await flush_output(self.context)
@@ -327,6 +331,18 @@ class TaskRunner:
             )
         )
 
+    async def _exit_result(self, attempt: int) -> ExitResult:
+        """Wait until the driver reports the end of an attempt. Retries after its errors."""
+        tries = 0
+        while True:
+            try:
+                return await self.driver().wait(self.id_of(attempt))
+            except TaskNotFound as error:
+                return ExitResult(error=f"exit status unknown: {error.message}")
+            except Exception as error:
+                tries += 1
+                await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+
     async def _last_lines(self) -> str:
         """The last lines that the attempt wrote to standard error; "" if the job forbids reporting them, or if its
         secrets cannot be redacted."""
@@ -345,7 +361,7 @@ class TaskRunner:
     async def _recover(self, effect: Recover) -> None:
         """Reattach to an attempt of an earlier agent. Retries until the driver can say whether it exists."""
         attempt = effect.attempt
-        self._answered = attempt
+        self._answered_attempt = attempt
         self._stderr_start = Place(*effect.stderr_start) if effect.stderr_start else None
         tries = 0
         while True:
@@ -364,10 +380,11 @@ class TaskRunner:
                 log.exception("recovering task %s failed", self.id_of(attempt))
                 self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
                 return
-        waiter = self._wait_for_end(attempt, rebooted=self._deps.rebooted)
-        self._running(attempt, recovered=True)
+        waiter = self._start_watching(attempt, rebooted=self._deps.rebooted)
+        self._on_running(attempt, recovered=True)
         if self._deps.rebooted:
-            # an engine also knows its dead containers. Only a task on another machine can have survived
+            # An engine also reattaches to dead containers, and only a task on another machine survives a reboot.
+            # So wait briefly for the exit before the task is reported as running.
             await asyncio.wait([waiter], timeout=_SURVIVAL_S)
         if not waiter.done():
             self._post(i.Recovered(attempt=attempt))
@@ -392,9 +409,9 @@ class TaskRunner:
         )
 
     async def _pre_stop(self, attempt: int) -> None:
-        """Run the `pre_stop` command.
+        """Run the `pre_stop` command; the core enforces its timeout.
 
-        The core has the deadline. The output is discarded, because events are not protected as logs are.
+        Its output is discarded, because users who may not read logs could read it in an event.
         """
         problem = ""
         try:
@@ -428,7 +445,7 @@ class TaskRunner:
                 await self._back_off(f"stopping {id_}", error, tries)
 
     async def _destroy(self, attempt: int) -> None:
-        self._end_wait()
+        self._stop_watching()
         self._deps.usage.end(self.id_of(attempt), ExitResult())
         tries = 0
         while True:

@@ -161,8 +161,8 @@ def build(
     # the task's files belong to this user already, so templates cannot change it
     user = interpolator.text(task.user)
     # a task must not give itself other devices, so these variables win over those of the job
-    added = {**start.env, **delivered.tokens, **delivered.env, **devices.env}
-    interpolator = interpolator.with_env(added)
+    added_env = {**start.env, **delivered.tokens, **delivered.env, **devices.env}
+    interpolator = interpolator.with_env(added_env)
     requested = _mounts(placed, task, start, node, interpolator)
     mounts = show(requested, layout.task(name), capabilities, task.driver)
     config = interpolator.value(task.config)
@@ -170,16 +170,16 @@ def build(
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
     network = None
-    on_host = name_servers(node.name_servers.host, on_host=True)
-    on_engine = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
+    host_servers = name_servers(node.name_servers.host, on_host=True)
+    engine_servers = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
     if mode == "bridge":
         network = task_network(placed.network, wanted_network(placed), name, config, interpolator)
     elif capabilities.mounts:
         dns = _dns_to_mount(
-            placed.group, capabilities, mounts, uses_node_dns=bool(on_host) and mode == "host"
+            placed.group, capabilities, mounts, uses_node_dns=bool(host_servers) and mode == "host"
         )
         if dns is not None:
-            servers = on_engine if capabilities.fs_isolation == "image" else on_host
+            servers = engine_servers if capabilities.fs_isolation == "image" else host_servers
             mounts += (resolver_mount(dns, layout.task(name), interpolator, servers),)
     return TaskConfig(
         id=task_id(alloc.id, name, attempt),
@@ -195,14 +195,14 @@ def build(
         group=alloc.task_group,
         task=name,
         config=config,
-        env={**env, **added},
+        env={**env, **added_env},
         user=user,
         limits=_limits(alloc.allocated_resources.tasks.get(name), task, node.cpu_total_mhz),
         ports=port_mappings(placed, task),
         network_mode=mode,
         network=network,
-        host_name_servers=on_host,
-        engine_name_servers=on_engine,
+        host_name_servers=host_servers,
+        engine_name_servers=engine_servers,
         alloc_dir=str(layout.shared),
         task_dir=str(layout.task(name)),
         mounts=mounts,
@@ -323,19 +323,23 @@ def driver_ports(config: dict[str, Any]) -> dict[str, int]:
 
 def port_mappings(placed: Placed, task: Task) -> tuple[PortMapping, ...]:
     """The allocation's ports, with this task's labels. Ports of other tasks (classic files) are left out."""
-    others = {
+    labels_of_others = {
         label
         for other in placed.group.tasks
         if other.name != task.name
         for label in other.port_labels.values()
     }
-    own = {group_label: label for label, group_label in task.port_labels.items()}
+    # the port's label in the group -> its label in this task
+    own_labels = {group_label: label for label, group_label in task.port_labels.items()}
     return tuple(
         PortMapping(
-            label=own.get(port.label, port.label), value=port.value, to=max(0, port.to), host_ip=port.host_ip
+            label=own_labels.get(port.label, port.label),
+            value=port.value,
+            to=max(0, port.to),
+            host_ip=port.host_ip,
         )
         for port in placed.alloc.allocated_resources.shared.ports
-        if port.label in own or port.label not in others
+        if port.label in own_labels or port.label not in labels_of_others
     )
 
 

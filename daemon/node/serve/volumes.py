@@ -44,10 +44,12 @@ class VolumeEndpoints:
         from daemon.node.volumes import seeded
 
         def compare(path: str) -> list[str]:
+            # without a seed, the conflicts are the non-empty folders that new mounts would hide
             if request.hidden or not request.digests:
                 return seeded.filled(path, request.hidden)
             with seeded.opened(path) as volume:
                 conflicts = volume.conflicts(request.digests)
+                # `wins`: whether the job's files shall replace the conflicting ones at the next merge
                 if request.wins is not None:
                     winners = conflicts if request.wins else ()
                     volume.prefer({each: request.digests.get(each, ABSENT) for each in winners})

@@ -80,6 +80,7 @@ class LoadReporter:
             instance = self._ready(runner)
             if instance is not None:
                 ready[instance] = runner
+        # an instance that has only just become ready gets its first reading in the next round
         due = [instance for instance in ready if instance in self._last]
         results = await asyncio.gather(*(_read(ready[instance], instance) for instance in due))
         readings = dict(zip(due, results, strict=True))
@@ -132,7 +133,7 @@ async def _read(runner: AllocRunner, instance: _Instance) -> _Reading:
         return _Reading(loop.time(), {})
     tasks = instance.tasks
     usage = {}
-    # `job why` reports what is missing
+    # errors are not logged, because `encamp job why` reports missing samples
     with suppress(DriverError, EncampError, OSError):
         async with asyncio.timeout(LOAD_INTERVAL_S):
             for name, _ in tasks:

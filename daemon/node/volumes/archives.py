@@ -43,7 +43,7 @@ _PRIVILEGED_XATTRS = (b"security.", b"trusted.")
 
 def export(path: str, inner: str = "") -> Generator[bytes]:
     """The archive of a volume, or of one of its directories. Raises: OSError, ValueError, Damaged."""
-    first_names: dict[str, str] = {}
+    first_names: dict[str, str] = {}  # by inode; further names of a file become hard links to the first
     with (
         Folder.at(path) as volume,
         files.parent_of(volume, _names(inner.lstrip("/"))) as (above, last),
@@ -120,7 +120,7 @@ def import_(path: str, archive: Iterable[bytes], *, is_restricted: bool) -> list
                     _unpack(top, entry, info, content)
                     if info.isdir():
                         _spool(directories, entry)
-                # afterwards, because creating a file changes the time of its directory
+                # directories get their metadata last, because creating a file changes the time of its directory
                 for entry in _spooled(directories):
                     with files.parent_of(top, entry.path) as (parent, name):
                         files.set_metadata(parent, name, entry)
@@ -145,7 +145,11 @@ def _spooled(file: IO[bytes]) -> Iterator[FileEntry]:
 
 
 def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool) -> FileEntry | None:
-    """The entry without what must not be created; None if nothing is left of it."""
+    """Convert a tar header into the entry to create; None if the member is skipped. Raises: Damaged.
+
+    A restricted import leaves out devices, setuid and setgid bits, and privileged extended attributes. `dropped` counts
+    what is left out.
+    """
     kind = stat.S_IFREG if info.isreg() or info.islnk() else _MODES.get(info.type)
     path = _names(info.name)
     mode = info.mode & 0o7777
@@ -161,14 +165,7 @@ def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool)
     if is_restricted and not info.isdir() and mode & (stat.S_ISUID | stat.S_ISGID):
         dropped["setuid and setgid bits"] += 1
         mode &= ~(stat.S_ISUID | stat.S_ISGID)
-    allowed_xattrs = _PLAIN_XATTRS if is_restricted else _PLAIN_XATTRS + _PRIVILEGED_XATTRS
-    xattrs = {}
-    for key, value in info.pax_headers.items():
-        name = _xattr_name(key)
-        if key.startswith(_XATTR) and name.startswith(allowed_xattrs):
-            xattrs[name] = value.encode(errors="surrogateescape")
-        elif key.startswith((_XATTR, "SCHILY.acl.")):
-            dropped["file capabilities or other extended attributes"] += 1
+    xattrs = _allowed_xattrs(info, dropped, is_restricted=is_restricted)
     mtime_s = Decimal(info.pax_headers.get("mtime", info.mtime))
     clamped_mtime_s = mtime_s.min(2**33).max(-(2**33))
     return FileEntry(
@@ -181,6 +178,21 @@ def _entry(info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool)
         device=os.makedev(info.devmajor, info.devminor) if info.ischr() or info.isblk() else 0,
         xattrs=xattrs,
     )
+
+
+def _allowed_xattrs(
+    info: tarfile.TarInfo, dropped: Counter[str], *, is_restricted: bool
+) -> dict[bytes, bytes]:
+    """The extended attributes of a member that may be set. The others are counted in `dropped`."""
+    allowed_prefixes = _PLAIN_XATTRS if is_restricted else _PLAIN_XATTRS + _PRIVILEGED_XATTRS
+    xattrs = {}
+    for key, value in info.pax_headers.items():
+        name = _xattr_name(key)
+        if key.startswith(_XATTR) and name.startswith(allowed_prefixes):
+            xattrs[name] = value.encode(errors="surrogateescape")
+        elif key.startswith((_XATTR, "SCHILY.acl.")):
+            dropped["file capabilities or other extended attributes"] += 1
+    return xattrs
 
 
 def _unpack(top: Folder, entry: FileEntry, info: tarfile.TarInfo, content: IO[bytes] | None) -> None:

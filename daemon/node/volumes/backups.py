@@ -91,26 +91,26 @@ class Backups:
     async def _perform(self, step: Step) -> None:
         match step:
             case Step.CHECK:
-                await self._each(self._prepare)
+                await self._for_each_volume(self._prepare)
                 await self._run_actions()
             case Step.UPLOAD:
-                await self._each(self._first_pass)
+                await self._for_each_volume(self._first_pass)
                 self._may_pause = True
             case Step.PAUSED_BACKUP:
                 await self._back_up_in_pause()
-                await self._each(self._list)
+                await self._for_each_volume(self._list)
             case Step.BACKUP | Step.OFFLINE_BACKUP:
-                await self._each(partial(self._back_up, step))
-                await self._each(self._list)
+                await self._for_each_volume(partial(self._back_up, step))
+                await self._for_each_volume(self._list)
             case Step.PRUNE:
-                await self._each(self._check)
-                await self._each(self._prune)
+                await self._for_each_volume(self._check)
+                await self._for_each_volume(self._prune)
             case Step.LIST:
-                await self._each(self._list)
+                await self._for_each_volume(self._list)
             case Step.RESTORE:
                 await self._restore()
 
-    async def _each(self, work: Callable[[_Member], Awaitable[None]]) -> None:
+    async def _for_each_volume(self, work: Callable[[_Member], Awaitable[None]]) -> None:
         """Do the work for all volumes, a few at a time."""
         members = iter(self._members.values())
 
@@ -184,7 +184,7 @@ class Backups:
         for name, records in by_action.items():
             await run_action(self._site, records, name)
 
-    async def _parent(self, member: _Member, path: str) -> str:
+    async def _parent_snapshot(self, member: _Member, path: str) -> str:
         """The snapshot whose unchanged files need not be read again, or ""."""
         parent = await member.restic.newest_of(path, member.order.cluster)
         if parent is None:
@@ -199,7 +199,7 @@ class Backups:
             began_s = now_s()
             settled_ns = time.time_ns() - TICK_NS
             path = await asyncio.to_thread(directories.flush, await self._path(member))
-            parent = member.first_pass or await self._parent(member, path)
+            parent = member.first_pass or await self._parent_snapshot(member, path)
             progress = partial(self._note_progress, member)
             member.first_pass = await member.restic.upload(path, parent, member.order.cluster, progress)
             await asyncio.to_thread(directories.mark_for_reading, path, settled_ns)
@@ -207,22 +207,23 @@ class Backups:
                 return
 
     async def _back_up_in_pause(self) -> None:
+        """Pause the users of all volumes, take the snapshots, and let the users run again. Raises: Conflict."""
         if not self._may_pause:
-            # the tasks run again, and the disruption budget has allowed only one pause
+            # a restart of the agent may have ended a pause, and the disruption budget allows no second one
             raise Conflict(AGENT_RESTARTED)
         self._may_pause = False
         for member in self._members.values():
-            await self._path(member)
+            await self._path(member)  # raises before the pause if a volume is unusable
         pause = self._volumes.new_pause([member.record for member in self._members.values()])
         try:
             try:
                 await pause.begin()
                 self._warn_of_snapshot(pause.kills)
-                await self._each(partial(self._back_up, Step.PAUSED_BACKUP))
+                await self._for_each_volume(partial(self._back_up, Step.PAUSED_BACKUP))
             finally:
                 pause.end()
         except (Conflict, OSError):
-            await self._each(self._forget_stored)
+            await self._for_each_volume(self._forget_stored)
             raise
 
     async def _forget_stored(self, member: _Member) -> None:
@@ -243,7 +244,7 @@ class Backups:
             tags.append(PAUSED)
         else:
             path = await asyncio.to_thread(directories.flush, path)
-            parent = await self._parent(member, path)
+            parent = await self._parent_snapshot(member, path)
         if tags and member.ran_before:
             tags.append(RAN_BEFORE)
         stall_s = 0.0 if step is Step.BACKUP else _OFFLINE_STALL_S
@@ -298,7 +299,7 @@ class Backups:
             if folder := self._volumes.project_folder(member.record):
                 await in_thread(directories.retarget_links, folder, path)
 
-        await self._each(restore)
+        await self._for_each_volume(restore)
 
     async def _newest(self, member: _Member) -> str:
         """The id of the newest snapshot. Older servers leave the choice to the node."""

@@ -84,20 +84,22 @@ def require_room(needs: Mapping[str, tuple[int, int]]) -> None:
 
     `needs`: bytes and files by directory. Raises: Conflict, OSError.
     """
-    total: Counter[tuple[int, int]] = Counter()
-    for path, (size_bytes, count) in needs.items():
+    needed_by_disk: Counter[tuple[int, int]] = Counter()
+    for path, (size_bytes, file_count) in needs.items():
         disk = os.statvfs(path)
-        # a directory with a project quota has a size of its own
+        # needs add up per device, but a directory with a project quota counts apart; it reports another size
         key = os.stat(path).st_dev, disk.f_blocks
-        total[key] += size_bytes + count * disk.f_frsize
+        needed_by_disk[key] += size_bytes + file_count * disk.f_frsize
         free = disk.f_bavail * disk.f_frsize
-        if total[key] > free - min(_SPARE_BYTES, free // 20):
+        if needed_by_disk[key] > free - min(_SPARE_BYTES, free // 20):
             raise Conflict(
-                f"the restore needs up to {size(total[key])} and a reserve, but {os.path.dirname(path)} has "
+                f"the restore needs up to {size(needed_by_disk[key])} and a reserve, but {os.path.dirname(path)} has "
                 f"{size(free)} free; free some space, or use -node. If the files are sparse, use -skip-space-check"
             )
-        if disk.f_files and count > disk.f_favail:
-            raise Conflict(f"the restore needs {count} inodes, but the disk has {disk.f_favail}; use -node")
+        if disk.f_files and file_count > disk.f_favail:
+            raise Conflict(
+                f"the restore needs {file_count} inodes, but the disk has {disk.f_favail}; use -node"
+            )
 
 
 def clear(path: str) -> str:

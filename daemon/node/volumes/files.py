@@ -234,7 +234,7 @@ def set_metadata(parent: Folder, name: str, entry: FileEntry) -> None:
     """Set the owner, extended attributes, mode and time of a file that no task can replace meanwhile."""
     if stat.S_IFMT(parent.look(name).st_mode) != stat.S_IFMT(entry.mode):
         raise ValueError(f"{shown(entry.path)} is listed twice, with different types")
-    # first, because it clears setuid bits and capabilities
+    # the owner comes first, because changing it clears setuid bits and capabilities
     set_owner(parent, name, entry)
     path = f"{by_descriptor(parent.fd)}/{name}"
     present = _xattrs(path)

@@ -45,7 +45,7 @@ class Kept(NamedTuple):
     record: Record
 
     def remove(self) -> None:
-        # first, so that nobody takes what is left for a copy
+        # the record goes first, so that a partly removed directory is never listed as a copy
         (self.directory / _RECORD).unlink(missing_ok=True)
         with Folder.at(self.directory.parent) as parent:
             parent.remove(self.directory.name)
@@ -65,7 +65,13 @@ def keep(root: Path, placed: Placed, layout: AllocLayout, name: str) -> None:
             private_directory(root)
             private_directory(directory)
             record = Record(
-                placed.job.key, alloc.name, name, target, alloc.create_index, placed.group.once, base
+                job=placed.job.key,
+                alloc_name=alloc.name,
+                task=name,
+                target=target,
+                create_index=alloc.create_index,
+                runs_once=placed.group.once,
+                base=base,
             )
             replace_private_file(directory / _RECORD, msgspec.json.encode(record), sync=True)
             with Folder.at(directory) as kept:
@@ -79,6 +85,7 @@ def listed(root: Path, job: tuple[str, str]) -> list[Kept]:
     for file in root.glob(f"*/{_RECORD}"):
         with suppress(FileNotFoundError, msgspec.MsgspecError):
             record = msgspec.json.decode(file.read_bytes(), type=Record)
+            # `lstat` raises if the data has not been moved here yet
             if record.job == job and file.with_name(DATA).lstat():
                 copies.append(Kept(file.parent, record))
     return sorted(copies, key=lambda kept: (kept.record.runs_once, -kept.record.create_index))
@@ -91,10 +98,12 @@ def take_back(root: Path, placed: Placed, layout: AllocLayout, name: str) -> Non
     for kept in listed(root, placed.job.key):
         record = kept.record
         source = sources.get(record.target)
-        if source is None or (record.alloc_name, record.task) != (placed.alloc.name, name):
+        is_of_predecessor = record.alloc_name == placed.alloc.name and record.task == name
+        if source is None or not is_of_predecessor:
             continue
         entry = Path(source).name
         with _local(layout, name) as local, Folder.at(kept.directory) as folder:
+            # only if the job still has the same files, and the new task has not changed its own copy
             if record.base == sent_digests(task, source) and not differs(local, entry, record.base):
                 _move(folder, DATA, local, entry)
                 kept.remove()

@@ -144,6 +144,7 @@ class VolumeManager:
         self._attributes = await self._plugins.find()
         self.heard(await self._store.load_volumes(), 0)
         for volume in self._volumes.values():
+            # the local state has an operation only for a volume that was offline for it, and must stay so
             if volume.record.operation is not None:
                 volume.offline_for = volume.record.operation.id
                 volume.pause = Pause(self._site, [volume.record], is_complete=True)
@@ -175,6 +176,7 @@ class VolumeManager:
                 if record is not None:
                     volume.record = record
                 volume.changed.notify()
+        # the records that are left belong to new volumes
         for record in listed.values():
             volume = _Volume(record, record.host_path, listed_index=max(state_index, record.modify_index))
             self._volumes[record.storage_id] = volume
@@ -227,7 +229,7 @@ class VolumeManager:
             record = volume.record
             name = record.copy_of or record.name
             is_folder = name.endswith(FOLDER_SUFFIX) and not record.plugin_id
-            if is_folder and (record.namespace, name) == (copy.namespace, copy.copy_of):
+            if is_folder and record.namespace == copy.namespace and name == copy.copy_of:
                 return record.host_path
         return ""
 
@@ -243,7 +245,7 @@ class VolumeManager:
     async def _examine(self, volume: _Volume) -> None:
         """Bring the outcome up to date: a disk may have been mounted or unmounted since the volume was made."""
         record = volume.record
-        made = volume.made
+        made = volume.made  # what the plugin has reported
         outcome = made
         depends_on_directory = record.identity or record.adoption or record.is_unfilled
         if made is not None and made.host_path and depends_on_directory:
@@ -255,6 +257,7 @@ class VolumeManager:
                 )
                 outcome = VolumeOutcome(revision=made.revision, error=why)
             outcome = replace(outcome, is_filled=outcome.is_filled or volume.was_imported)
+        # the result is discarded if the plugin has run again during the look at the directory
         if made is volume.made and outcome != volume.outcome:
             volume.outcome = outcome
             volume.changed.notify()
@@ -305,15 +308,17 @@ class VolumeManager:
         volume.offline_for = ""
         volume.pause = None
         await self._remember(record.storage_id, self._to_store(volume, record))
-        names = {other.record.key[:2] for other in self._volumes.values()}
-        # if the volume has left this node, the stops of its users are on their way
-        if not record.superseded_by or (record.namespace, record.copy_of) in names:
+        names_here = {(other.record.namespace, other.record.name) for other in self._volumes.values()}
+        has_moved_away = record.superseded_by and (record.namespace, record.copy_of) not in names_here
+        # the users of a volume that has moved away stay paused until the servers stop them
+        if not has_moved_away:
             pause.end()
 
     def _to_store(self, volume: _Volume, record: DynamicVolume) -> DynamicVolume:
         """The record for the local state, without a step to perform.
 
-        The next agent must know its allocations before it continues an operation.
+        A restarted agent must not perform a step before it knows its allocations. So the operation is left out, unless
+        the volume must stay offline for it; then its step is marked as done.
         """
         if volume.offline_for and volume.pause and volume.pause.is_complete and record.is_offline:
             return record.operating(is_step_done=True)
@@ -321,7 +326,7 @@ class VolumeManager:
 
     @asynccontextmanager
     async def unused(self, storage_id: str) -> AsyncIterator[str]:
-        """Like `path`, for an import. Tasks that come meanwhile wait for the end of the block."""
+        """Lock an unused volume for an import, and yield its directory. Starting tasks wait. Raises: Conflict."""
         path = await self.path(storage_id)
         volume = self._volumes[storage_id]
         if volume.record.step or volume.record.copy_of or self._site.users(volume.record):
@@ -373,7 +378,7 @@ class VolumeManager:
                 log.debug("the anonymous volumes of %s are registered later: %s", alloc.id, error)
                 await asyncio.sleep(_REPORT_S)
 
-    async def _steer(self, volume: _Volume) -> None:
+    async def _follow_operation(self, volume: _Volume) -> None:
         """Cancel the work of a step that is over, and begin that of the current one."""
         record = volume.record
         operation_id = ""
@@ -407,7 +412,7 @@ class VolumeManager:
         while volume.is_listed:
             seen = volume.changed.value
             outcome = volume.outcome
-            await self._steer(volume)
+            await self._follow_operation(volume)
             has_new_revision = outcome is None or outcome.revision != volume.record.revision
             has_failed = outcome is not None and bool(outcome.error)
             if has_new_revision or (has_failed and now_s() >= retry_at_s):
@@ -420,8 +425,9 @@ class VolumeManager:
             assert outcome is not None
             # the record once the servers have the outcome; None for a deleted volume
             expected = settled(record, outcome)
-            directory = (expected.identity, expected.is_unfilled) if expected else None
-            version = outcome.revision, directory
+            # the local state is written again only when the revision or one of these facts changes
+            directory_facts = (expected.identity, expected.is_unfilled) if expected else None
+            version = outcome.revision, directory_facts
             has_succeeded = not outcome.error and outcome.revision == record.revision
             if has_succeeded and version != stored_version:
                 await self._remember(
@@ -430,14 +436,14 @@ class VolumeManager:
                 stored_version = version
 
             volume.tried.set()
-            await self._steer(volume)
+            await self._follow_operation(volume)
             if expected != record:
                 await self._report(record.id, outcome)
                 await volume.changed.wait_past(seen, _REPORT_S)
             else:
-                # a network share is left alone, because it may hang
-                is_watched = outcome.error or is_stable(record.identity)
-                await volume.changed.wait_past(seen, RETRY_S if is_watched else None)
+                # poll after a failure, and on a local file system (a stable identity); a network share could hang
+                is_polled = outcome.error or is_stable(record.identity)
+                await volume.changed.wait_past(seen, RETRY_S if is_polled else None)
         await self._drop(volume)
 
     async def _drop(self, volume: _Volume) -> None:
@@ -445,7 +451,7 @@ class VolumeManager:
         record = volume.record
         del self._volumes[record.storage_id]
         volume.tried.set()
-        await self._steer(volume)
+        await self._follow_operation(volume)
         if record.state != DELETING and volume.path:
             await self._report_unlisted(replace(record, host_path=volume.path), volume.listed_index)
         if record.storage_id not in self._volumes:
@@ -454,7 +460,7 @@ class VolumeManager:
     async def _report_unlisted(self, record: DynamicVolume, listed_index: int) -> None:
         """Tell the servers of a volume without a record, and retry until they respond or list it again.
 
-        The servers know whether a user has removed the record, or a restore of their state.
+        Only the servers know whether a user has removed the record, or whether a restore of their state has lost it.
         """
         me = self._identity
         request = UnlistedVolumeRequest(
@@ -468,7 +474,7 @@ class VolumeManager:
             except EncampError as error:
                 if isinstance(error, InvalidInput) or error.message.startswith(UNKNOWN_METHOD):
                     return
-                if wait_s == _REPORT_S:
+                if wait_s == _REPORT_S:  # the first failure
                     log.warning("volume %s at %s has no record: %s", record.name, record.host_path, error)
             await asyncio.sleep(wait_s)
             wait_s = min(RETRY_S, 2 * wait_s)
@@ -492,7 +498,7 @@ class VolumeManager:
             elif volume.exports:
                 raise VolumeProblem("an export is in progress")
             elif users := self._site.users(record):
-                # the servers do not know of one whose job was purged, or that they took for lost
+                # the servers miss a running allocation if its job was purged, or if they consider it lost
                 raise VolumeProblem(f"allocation {users[0].placed.alloc.id[:8]} has not terminated yet")
             else:
                 await self._remember(record.storage_id, self._to_store(volume, record))
@@ -527,7 +533,7 @@ class VolumeManager:
 
 
 def asks_for(alloc: Allocation, group: TaskGroup, volume: DynamicVolume) -> bool:
-    """Whether an allocation of this node means that volume."""
+    """Whether an allocation of this node requests that volume, and not a CSI volume of the same name."""
     is_csi = volume.name in alloc.allocated_resources.shared.csi_volumes
     names = (
         source_of(request, alloc.index)

@@ -127,7 +127,7 @@ def _survey(root: Folder) -> FilePage:
 
 def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator[RangeData]:
     """For each range, the blocks that the destination lacks, until a page is full."""
-    room = PAGE_BYTES
+    room_in_page = PAGE_BYTES
     for part in parts:
         try:
             fd = files.open_listed(*parents.of(part.path), part.inode)
@@ -137,18 +137,18 @@ def _differences(parents: files.Parents, parts: Iterable[FileRange]) -> Iterator
             yield RangeData(length=part.length, is_gone=True)
             continue
         blocks = []
-        length = part.length
+        covered_length = part.length
         try:
             for offset, block in _changed_blocks(fd, part):
                 blocks.append((offset, block))
-                room -= len(block)
-                if room <= 0:
-                    length = min(length, offset + BLOCK_BYTES - part.offset)
+                room_in_page -= len(block)
+                if room_in_page <= 0:
+                    covered_length = min(covered_length, offset + BLOCK_BYTES - part.offset)
                     break
         finally:
             os.close(fd)
-        yield RangeData(length=length, blocks=tuple(blocks))
-        if room <= 0:
+        yield RangeData(length=covered_length, blocks=tuple(blocks))
+        if room_in_page <= 0:
             return
 
 
@@ -212,8 +212,8 @@ class Mirror:
         #: then the index has every file of the directory.
         self._began_empty = not self._root.names()
         #: small new files, which `write` creates; and those of them whose metadata it has set, too.
-        self._new: dict[Names, FileEntry] = {}
-        self._complete: set[Names] = set()
+        self._small_new_files: dict[Names, FileEntry] = {}
+        self._finished_files: set[Names] = set()
 
     def begin(self, first: FilePage) -> None:
         """Begin a pass. Raises: OSError, if an empty directory has no room for the volume."""
@@ -229,32 +229,33 @@ class Mirror:
 
     def prepare(self, entries: Sequence[FileEntry]) -> list[FileEntry]:
         """Create the entries with their sizes. Returns those that need contents and metadata."""
-        self._new = {}
-        self._complete = set()
+        self._small_new_files = {}
+        self._finished_files = set()
         keys = [b"/".join(entry.path) for entry in entries]
         versions = self._versions(keys)
         wanted = []
         rows = []
         with files.Parents(self._root) as parents:
             for key, entry in zip(keys, entries, strict=True):
-                version = versions.get(key)
-                is_known = version == _version(entry)
+                copied_version = versions.get(key)
+                is_unchanged = copied_version == _version(entry)
                 is_plain = stat.S_ISREG(entry.mode) and not entry.has_hard_links
-                is_absent = version is None and self._began_empty
+                is_absent = copied_version is None and self._began_empty
                 is_up_to_date = False
-                if is_plain and is_known:
+                if is_plain and is_unchanged:
                     is_up_to_date = True
                 elif is_plain and is_absent and 0 < entry.size <= _READ_BYTES:
-                    self._new[entry.path] = entry
+                    self._small_new_files[entry.path] = entry
                     wanted.append(entry)
                 elif entry.has_hard_links and self._link(*parents.of(entry.path), entry):
                     pass  # the file's first name gets the contents
-                elif self._make(*parents.of(entry.path), entry, is_known=is_known):
+                elif self._make(*parents.of(entry.path), entry, is_known=is_unchanged):
                     wanted.append(entry)
                 else:
-                    is_up_to_date = is_known
+                    is_up_to_date = is_unchanged
                 directory = encode(entry) if stat.S_ISDIR(entry.mode) else None
-                rows.append((key, self._pass, version if is_up_to_date else "", directory))
+                # "" matches no version, so the file counts as changed until `finish` stores its version
+                rows.append((key, self._pass, copied_version if is_up_to_date else "", directory))
         self._index.executemany("REPLACE INTO files VALUES (?, ?, ?, ?)", rows)
         return wanted
 
@@ -270,6 +271,7 @@ class Mirror:
     def _link(self, parent: Folder, name: str, entry: FileEntry) -> bool:
         """Make it a hard link, unless this is the first name of its file."""
         key = b"/".join(entry.path)
+        # the prefix keeps the inodes of the source apart from those of this directory
         first = self._first_path(f"theirs {entry.inode}", key)
         if first == key:
             return False
@@ -284,7 +286,10 @@ class Mirror:
         return bytes(self._index.execute("SELECT path FROM inodes WHERE inode = ?", (inode,)).fetchone()[0])
 
     def _make(self, parent: Folder, name: str, entry: FileEntry, *, is_known: bool) -> bool:
-        """Create the entry, or reuse what is there. Returns whether it needs contents and metadata."""
+        """Create the entry, or reuse what is there. Returns whether it needs contents and metadata.
+
+        `is_known`: an earlier pass has copied this version of the file.
+        """
         key = b"/".join(entry.path)
         is_directory = stat.S_ISDIR(entry.mode)
         is_regular = stat.S_ISREG(entry.mode)
@@ -293,7 +298,7 @@ class Mirror:
         except FileNotFoundError:
             files.create(parent, name, entry)
         else:
-            # two names of one file here may be two files at the source by now
+            # hard links here may be separate files at the source by now, so only the first name keeps the file
             is_shared = (
                 is_regular and facts.st_nlink > 1 and self._first_path(f"ours {facts.st_ino}", key) != key
             )
@@ -315,7 +320,7 @@ class Mirror:
         """The ranges with the digests of what this directory has."""
         ranges = []
         for part in parts:
-            if part.path in self._new:
+            if part.path in self._small_new_files:
                 ranges.append(part)
                 continue
             with (
@@ -351,7 +356,7 @@ class Mirror:
         """Write the blocks of one range. A small new file is also created, and finished if it is complete."""
         if data.is_gone:
             self._gone.add(part.path)
-        new = self._new.pop(part.path, None)
+        new = self._small_new_files.pop(part.path, None)
         fd = os.open(name, _CREATE, 0o600, dir_fd=parent.fd) if new else parent.file(name, os.O_WRONLY)
         try:
             end = 0
@@ -361,7 +366,7 @@ class Mirror:
             if new and end != new.size:
                 os.ftruncate(fd, new.size)
             if new and data.length >= new.size and files.set_plain_metadata(fd, new):
-                self._complete.add(part.path)
+                self._finished_files.add(part.path)
         finally:
             os.close(fd)
 
@@ -374,8 +379,9 @@ class Mirror:
             )
         with files.Parents(self._root) as parents:
             for entry in entries:
-                if entry.path not in self._complete:
+                if entry.path not in self._finished_files:
                     files.set_metadata(*parents.of(entry.path), entry)
+        # later passes may skip only the files that had last changed before the source flushed its file system
         settled = (entry for entry in entries if entry.ctime_ns < self._settled_ns and entry.path not in gone)
         self._index.executemany(
             "UPDATE files SET version = ? WHERE path = ?",
@@ -397,6 +403,7 @@ class Mirror:
         mounts.sync(self._root)
 
     def _remove_unlisted(self, folder: Folder, key: bytes) -> None:
+        """Remove the entries of a folder that the index lacks. `key`: the folder's path in the index."""
         names = {(key + b"/" + os.fsencode(name)).lstrip(b"/"): name for name in folder.names()}
         for path in names.keys() - self._versions(list(names)).keys():
             folder.remove(names[path])

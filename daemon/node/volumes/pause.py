@@ -92,9 +92,10 @@ class Pause:
         self.is_complete = True
 
     async def _await_prestart_tasks(self) -> None:
-        """Wait until no user runs a prestart task.
+        """Wait until no user runs a prestart task. Raises: Conflict.
 
-        A migration that is killed leaves its work half done. Nothing stops meanwhile, as it may need the others.
+        Such a task, e.g. a database migration, would leave its work half done if it were killed. It may need the other
+        users, so none of them is paused before it has ended.
         """
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + BATCH_S

@@ -103,15 +103,16 @@ class VolumePlugins:
                     raise VolumeProblem(f"plugin {volume.plugin_id} returned {path}, which is not empty")
         return path, capacity
 
-    def _mark(self, storage_id: str) -> Path:
+    def _superseded_mark(self, storage_id: str) -> Path:
         return self._volumes_dir / f"{storage_id}.superseded"
 
     def _check_superseded(self, volume: DynamicVolume) -> None:
         """Mark a superseded volume, and refuse a marked one whose record says that it is current.
 
-        The mark is on the node's disk, because a restored state may take the old data for the current.
+        The mark is a file on the node, because servers that were restored from an old snapshot do not know of the move
+        or restore that has superseded the data.
         """
-        mark = self._mark(volume.storage_id)
+        mark = self._superseded_mark(volume.storage_id)
         if volume.superseded_by and not mark.exists():
             self._make_root()
             with Folder.at(mark.parent) as folder:
@@ -129,10 +130,13 @@ class VolumePlugins:
         return await asyncio.to_thread(look_at, path)
 
     def anonymous_path(self, seed: str) -> str:
-        """The directory for a volume that may never be created. Blocking. Raises: OSError."""
+        """The directory for anonymous volumes, which is not created here. Blocking. Raises: OSError.
+
+        Its name is the first id derived from `seed` whose data no move or restore has superseded.
+        """
         self._make_root()
         ids = (str(uuid.uuid5(uuid.NAMESPACE_OID, f"{seed} {number}")) for number in count())
-        not_superseded = (storage_id for storage_id in ids if not self._mark(storage_id).exists())
+        not_superseded = (storage_id for storage_id in ids if not self._superseded_mark(storage_id).exists())
         return str(self._volumes_dir.resolve() / next(not_superseded))
 
     async def _create(self, volume: DynamicVolume) -> tuple[str, int]:
@@ -142,7 +146,7 @@ class VolumePlugins:
         await in_thread(self._make_root)
         if volume.plugin_id == MKDIR:
             return await in_thread(self._mkdir, volume), 0
-        output = await self._run(volume.plugin_id, "create", self._facts(volume), WORK_S)
+        output = await self._run(volume.plugin_id, "create", self._plugin_variables(volume), WORK_S)
         if not output.path.startswith("/") or not await asyncio.to_thread(os.path.exists, output.path):
             raise VolumeProblem(
                 f"plugin {volume.plugin_id} returned the path {output.path!r}, which does not exist"
@@ -154,9 +158,13 @@ class VolumePlugins:
         if volume.plugin_id == MKDIR:
             await in_thread(remove_tree, self._path(volume))
         elif volume.plugin_id and volume.host_path:
-            # without a path, the plugin may have failed because the name is that of somebody else's data
+            # Only a volume with a path is deleted. Without one, `create` has failed, perhaps because somebody else's
+            # data has that name.
             await self._run(
-                volume.plugin_id, "delete", {**self._facts(volume), "CREATED_PATH": volume.host_path}, WORK_S
+                volume.plugin_id,
+                "delete",
+                {**self._plugin_variables(volume), "CREATED_PATH": volume.host_path},
+                WORK_S,
             )
 
     def _check_registered(self, volume: DynamicVolume) -> None:
@@ -190,7 +198,8 @@ class VolumePlugins:
     def _mkdir(self, volume: DynamicVolume) -> str:
         path = self._path(volume)
         if volume.host_path and volume.state != PENDING:
-            # owner and mode stay as its tasks have set them, and an empty directory would hide that the data is gone
+            # The volume was created earlier. It keeps the owner and mode that its tasks have set, and is not created
+            # again, because an empty directory would hide that the data is gone.
             if not path.is_dir():
                 raise VolumeProblem(f"its directory {path} is gone; is the disk mounted?")
             return str(path)
@@ -208,7 +217,7 @@ class VolumePlugins:
             os.fsync(parent.fd)
         return str(path)
 
-    def _facts(self, volume: DynamicVolume) -> dict[str, str]:
+    def _plugin_variables(self, volume: DynamicVolume) -> dict[str, str]:
         return {
             "VOLUMES_DIR": str(self._volumes_dir),
             "PLUGIN_DIR": str(self._plugin_dir),

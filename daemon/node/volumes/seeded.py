@@ -57,7 +57,7 @@ class SeededVolume:
             self.manifest = msgspec.json.decode(file.read(_MANIFEST_BYTES_MAX), type=Manifest)
 
     def conflicts(self, seed: Mapping[str, str]) -> list[str]:
-        """The files that both this seed and the service have changed, and those that the seed may only lack."""
+        """The files that both this seed and the service have changed, and those whose removal might lose data."""
         return sorted(path for path, outcome in self._outcomes(seed) if outcome is Outcome.CONFLICT)
 
     def _outcomes(self, seed: Mapping[str, str]) -> Iterator[tuple[str, Outcome]]:
@@ -74,9 +74,10 @@ class SeededVolume:
             yield path, self._outcome(path, digest)
 
     def _may_hold_data(self, seed: Mapping[str, str]) -> bool:
-        """Whether the files that the seed lacks may be data: it has only dotfiles, or the service has written here.
+        """Whether it is unsafe to remove the files that the new seed lacks.
 
-        Another checkout lacks the files of a database, which needs even those that it has not rewritten.
+        It is unsafe if the seed has only dotfiles, or if the service has written to the volume. The seed may then come
+        from a checkout without a database's files, and a database needs even the files that it has never changed.
         """
         if all(os.path.basename(path).startswith(".") for path in seed):
             return True
@@ -96,15 +97,15 @@ class SeededVolume:
     def _outcome(self, path: str, digest: str) -> Outcome:
         """The three-way merge of one file: the last seed, this `digest` of the new seed, and the volume."""
         base = self.manifest.base.get(path, ABSENT)
-        # a database may have grown too large to read it without need
+        # checked first, so that the volume's file, which may be a large database, is not read needlessly
         if digest == base:
             return Outcome.KEEP
         current = _digest(self._root, path)
         # SQLite may have all its changes in a file beside the database
         journals = {path + suffix for suffix in ("-wal", "-journal")} - self.manifest.base.keys()
         if current == base and any(_digest(self._root, journal) != ABSENT for journal in journals):
-            current = _NO_FILE
-        # another checkout may have only the placeholder of a data file, from `touch`
+            current = _NO_FILE  # matches no digest, so the database counts as changed by the service
+        # an empty file in the seed may be a mere placeholder, and must not replace data
         if digest == _EMPTY and current not in (ABSENT, _EMPTY):
             return Outcome.CONFLICT
         return merge(base, digest, current)
@@ -130,17 +131,18 @@ class SeededVolume:
             if outcome is Outcome.CONFLICT and not is_preferred:
                 conflicts.append(path)
             elif path not in seed:
-                self._set_aside(path, key, stays=False)
+                self._set_aside(path, key, keep_original=False)
             elif _digest(self._root, path) in (ABSENT, _NO_FILE):
-                self._set_aside(path, key, stays=False)
+                self._set_aside(path, key, keep_original=False)
                 self._put(source, origin, path, entries)
             else:
-                self._set_aside(path, key, stays=True)
-                # so that a write which a crash has cut off is repeated
+                self._set_aside(path, key, keep_original=True)
+                # after a crash, the half-written file would be a conflict; this lets the seed win it
                 self.prefer(self.manifest.preferred | {path: seed[path]})
                 self._overwrite(source, origin, path)
         self._apply_modes({path: entries[path].st_mode & 0o777 for path in seed})
         self.manifest.base = seed
+        # forget the preferences that this merge has fulfilled
         self.manifest.preferred = {
             path: digest
             for path, digest in self.manifest.preferred.items()
@@ -207,13 +209,13 @@ class SeededVolume:
             shutil.copyfileobj(new, old)
             old.truncate()
 
-    def _set_aside(self, path: str, key: str, *, stays: bool) -> None:
-        """Move it to `previous/KEY`, or copy it if it `stays`."""
+    def _set_aside(self, path: str, key: str, *, keep_original: bool) -> None:
+        """Move the entry at `path`, if there is one, to `previous/KEY`; with `keep_original`, copy it there."""
         *folders, name = path.split("/")
         with suppress(FileNotFoundError), self._root.reach(folders) as parent:
             parent.look(name)
             with self._root.reach((PREVIOUS, key, *folders), make=0o700) as kept:
-                if not stays:
+                if not keep_original:
                     os.rename(name, name, src_dir_fd=parent.fd, dst_dir_fd=kept.fd)
                 elif name not in kept.names():
                     self._copy(parent, name, kept, name)

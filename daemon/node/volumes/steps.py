@@ -132,7 +132,7 @@ class Steps:
         else:
             path = await self._volumes.path(self._record.storage_id)
             await self._copy(path, grant.index, is_final=step is Step.SYNC)
-            # a long copy outlasts the pulled images, and perhaps their tags
+            # check again: during a long copy, the pulled images may have been removed, or their tags changed
             await self._preflight(step, grant)
 
     async def _preflight(self, step: Step, grant: api.StepGrant) -> None:
@@ -184,12 +184,12 @@ class Steps:
             query=api.FileQuery(),
         )
 
-    async def _copy(self, path: str, index: int, *, is_final: bool) -> None:
+    async def _copy(self, path: str, state_index: int, *, is_final: bool) -> None:
         """Mirror the source volume: once if its users have stopped, and else until a pass is short."""
         mirror = self._mirror or await in_thread(Mirror, path)
-        # the index of an interrupted pass may be incomplete
+        # the mirror is kept for the next step only on success, because an interrupted pass leaves its index incomplete
         self._mirror = None
-        request = self._fetch_request(index)
+        request = self._fetch_request(state_index)
         now_s = asyncio.get_running_loop().time
         for _ in range(1 if is_final else _PASSES_MAX):
             began_s = now_s()
@@ -198,17 +198,17 @@ class Steps:
             await in_thread(mirror.begin, page)
             self._progress(0, page.total_bytes)
             while page.entries:
-                page = await self._take(mirror, request, page, is_final=is_final)
+                page = await self._copy_page(mirror, request, page, is_final=is_final)
             await in_thread(mirror.end, is_final=is_final)
-            # a pass that only lists is as short as any can be
+            # after a pass that copied no data, another one would not be shorter
             if now_s() - began_s < _SHORT_PASS_S or not self._has_copied:
                 break
         self._mirror = mirror
 
-    async def _take(
+    async def _copy_page(
         self, mirror: Mirror, request: api.FetchFilesRequest, page: api.FilePage, *, is_final: bool
     ) -> api.FilePage:
-        """Copy the entries of a page, while the source lists the next. Returns that."""
+        """Copy the entries of a page while the source lists the next page, and return the next page."""
         following = []
 
         async def list_next() -> None:

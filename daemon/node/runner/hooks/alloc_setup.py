@@ -77,10 +77,10 @@ class AllocSetupHook:
             raise NetworkProblem(
                 "the node has lost its address; check client.network_interface and network_address"
             )
-        previous = ""
+        inherits_from = ""
         if not again and placed.group.ephemeral_disk.is_inherited:
-            previous = placed.alloc.previous_allocation or self._deps.drained_namesake(placed)
-        await asyncio.to_thread(self._prepare_disk, self._task_dirs(placed, node), previous)
+            inherits_from = placed.alloc.previous_allocation or self._deps.drained_namesake(placed)
+        await asyncio.to_thread(self._prepare_disk, self._task_dirs(placed, node), inherits_from)
         network = None
         if placed.group.has_own_network:
             network = await self._deps.networks.attach(
@@ -88,22 +88,30 @@ class AllocSetupHook:
             )
         placed = placed.connected(network)
         if again and network is not None and network.gateway:
-            texts = interpolator_of(placed, None, node)
-            await asyncio.to_thread(refresh_name_servers, network, wanted_network(placed), texts)
+            interpolator = interpolator_of(placed, None, node)
+            await asyncio.to_thread(refresh_name_servers, network, wanted_network(placed), interpolator)
         if placed.group.services and not again:
-            names = interpolator_of(placed, None, node)
-            for service in placed.group.services:
-                if fault := fault_of(placed, None, service, names):
-                    raise NetworkProblem(fault)
+            self._check_services(placed, node)
         if placed.group.connects or placed.group.route_ports:
-            try:
-                await self._deps.mesh().join(placed, interpolator_of(placed, None, node), wait=not again)
-            except NetworkProblem as problem:
-                if not again:
-                    raise
-                # its tasks need their network in any case, and the mesh keeps trying
-                log.error("allocation %s: %s", placed.alloc.id, problem)
+            await self._join_mesh(placed, node, again=again)
         return network
+
+    def _check_services(self, placed: Placed, node: NodeView) -> None:
+        """Raises NetworkProblem if a service of the group is not valid after its variables are expanded."""
+        interpolator = interpolator_of(placed, None, node)
+        for service in placed.group.services:
+            if fault := fault_of(placed, None, service, interpolator):
+                raise NetworkProblem(fault)
+
+    async def _join_mesh(self, placed: Placed, node: NodeView, *, again: bool) -> None:
+        """Join the service mesh. Raises NetworkProblem, unless the allocation is being prepared `again`."""
+        try:
+            await self._deps.mesh().join(placed, interpolator_of(placed, None, node), wait=not again)
+        except NetworkProblem as problem:
+            if not again:
+                raise
+            # the tasks may be running, so the rest of the setup must succeed; the mesh retries by itself
+            log.error("allocation %s: %s", placed.alloc.id, problem)
 
     def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
         dirs = []
@@ -129,7 +137,7 @@ class AllocSetupHook:
             for source in (AllocLayout(self._deps.alloc_dir, previous), self._layout.incoming):
                 disk.move_sticky(source, self._layout, tuple(each.name for each in dirs))
             disk.remove(self._layout.incoming)
-            # the data is not fetched again after a power loss
+            # the data must survive a power loss, because it would not be fetched again
             disk.sync(self._layout.root)
 
     async def tear_down(self, placed: Placed) -> None:

@@ -80,7 +80,7 @@ class _Download:
 class ArtifactHook(TaskHook):
     """Downloads the artifacts of one task."""
 
-    _proven_until_ns = 0
+    _next_check_ns = 0
 
     async def prestart(self, start: Start) -> None:
         """Download the artifacts that the task does not have yet."""
@@ -109,15 +109,15 @@ class ArtifactHook(TaskHook):
             raise ArtifactError("; ".join(problems.values()))
 
     async def obstacle(self, capabilities: Capabilities) -> str:
-        """Downloads the artifacts again, past the cache, and discards them."""
+        """Why an artifact cannot be downloaded now, or "". Downloads each without the cache, and discards it."""
         context = self.context
-        if context.deps.now_ns() < self._proven_until_ns:
+        if context.deps.now_ns() < self._next_check_ns:
             return ""
         names = context.interpolator(capabilities, context.delivered)
         for artifact in context.task.artifacts:
             stack = ExitStack()
             try:
-                download = self._plan(_interpolated(artifact, names), "")
+                download = self._plan(_interpolated(artifact, names), user="")
                 folder = await self._stage(stack)
                 await context.deps.fetcher.fetch(
                     download.source, download.artifact, folder, download.progress, cached=False
@@ -126,10 +126,11 @@ class ArtifactHook(TaskHook):
                 return f"Its artifact is unavailable: {error}"
             finally:
                 await in_thread(stack.close)
-        self._proven_until_ns = context.deps.now_ns() + _PROVEN_NS
+        self._next_check_ns = context.deps.now_ns() + _PROVEN_NS
         return ""
 
     async def _stage(self, stack: ExitStack) -> Folder:
+        """Create a staging directory for one download, which lasts until `stack` is closed."""
         made = staging.staging(self.context.layout, self.context.name, *downloader())
         return await in_thread(stack.enter_context, made)
 
@@ -227,10 +228,10 @@ def _interpolated(artifact: Artifact, names: Interpolator) -> Artifact:
 def _install(download: _Download, folder: Folder, layout: AllocLayout) -> None:
     """Validate the downloaded files, and move them to their destination. Blocking."""
     downloader_uid, _ = downloader()
-    if downloader_uid < 0:
+    if downloader_uid < 0:  # downloads run as the agent's own user
         downloader_uid = os.geteuid()
     is_task_directory = len(download.parts) == 1 and download.parts != ("alloc",)
-    # there, this name is reserved for the agent
+    # in a task's directory, `private` is reserved for the agent
     reserved = ("private",) if is_task_directory else ()
     inspection = staging.Inspection(downloader_uid, download.owner, reserved)
     inspection.settle(folder, external_links=download.source.external_links)
@@ -238,6 +239,9 @@ def _install(download: _Download, folder: Folder, layout: AllocLayout) -> None:
 
 
 def _digest(artifact: Artifact) -> str:
-    """Identifies an artifact without revealing its headers. One in the `secrets` directory does not survive a boot."""
+    """Identifies an artifact without revealing its headers.
+
+    A reboot empties the `secrets` directory, so the digest of an artifact there changes with each boot.
+    """
     boot = boot_id() if _IN_SECRETS.match(artifact.destination) else ""
     return hashlib.sha256(encode(artifact) + boot.encode()).hexdigest()

@@ -63,7 +63,7 @@ class HookChain:
 
             def failed(error: Exception) -> None:
                 nonlocal attempt
-                # what is done once for each start must not be repeated
+                # with `recovered`, the restarted hook skips what it does only once for each start of the task
                 attempt = running._replace(recovered=True)
                 name = entry.path.partition(":")[2]
                 self._context.note(

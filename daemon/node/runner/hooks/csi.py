@@ -49,12 +49,12 @@ class CSIPluginHook(TaskHook):
         return config
 
     @cached_property
-    def _sockets(self) -> str:
+    def _socket_dir(self) -> str:
         """The directory of the plugin's socket. It is short, because the path of a socket is limited."""
         name = f"{self.context.placed().alloc.id}/{self.context.name}"
         return f"sockets/{hashlib.sha256(name.encode()).hexdigest()[:16]}"
 
-    def _base(self, capabilities: Capabilities) -> str:
+    def _mounts_dir_in_task(self, capabilities: Capabilities) -> str:
         """Where the task sees its directory for mounts."""
         if capabilities.fs_isolation == "none":
             return str(self.context.deps.csi.host.root / plugin_directory(self._config.id, self._config.type))
@@ -76,19 +76,21 @@ class CSIPluginHook(TaskHook):
             )
         base = plugin_directory(config.id, config.type)
         inside = _absolute(config.mount_dir)
-        await asyncio.to_thread(host.prepare_plugin, self._sockets, base, is_isolated=is_isolated)
+        await asyncio.to_thread(host.prepare_plugin, self._socket_dir, base, is_isolated=is_isolated)
         shared = partial(Mount, propagation="bidirectional")
-        start.mounts.append(shared(host_path=str(host.root / self._sockets), task_path=inside))
+        start.mounts.append(shared(host_path=str(host.root / self._socket_dir), task_path=inside))
         if is_isolated:
             start.mounts.append(
-                shared(host_path=str(host.root / base), task_path=self._base(start.capabilities))
+                shared(
+                    host_path=str(host.root / base), task_path=self._mounts_dir_in_task(start.capabilities)
+                )
             )
             start.mounts.append(Mount(host_path="/dev", task_path="/dev"))
             socket = f"{inside}/csi.sock"
         else:
-            socket = f"{host.root / self._sockets}/csi.sock"
+            socket = f"{host.root / self._socket_dir}/csi.sock"
             if len(socket.encode()) > _SOCKET_PATH_MAX:
-                # through the link in the task's directory
+                # a shorter path to the same socket, through the link in the task's working directory
                 socket = f"/proc/self/cwd{inside}/csi.sock"
         if "CSI_ENDPOINT" not in context.task.env:
             start.env["CSI_ENDPOINT"] = f"unix://{socket}"
@@ -99,7 +101,9 @@ class CSIPluginHook(TaskHook):
         config = self._config
         csi = context.deps.csi
         info = CSIPluginInfo(plugin_id=config.id, type=config.type, alloc_id=context.placed().alloc.id)
-        plugin = Plugin(csi.host, info, self._sockets, self._base(running.driver.capabilities))
+        plugin = Plugin(
+            csi.host, info, self._socket_dir, self._mounts_dir_in_task(running.driver.capabilities)
+        )
         now_s = asyncio.get_running_loop().time
         timeout_s = config.health_timeout_ns / NS_PER_S
         began_s = now_s()
@@ -112,6 +116,7 @@ class CSIPluginHook(TaskHook):
                 if not was_ready and age_s >= timeout_s:
                     why = f'the CSI plugin "{config.id}" is not ready after {timeout_s:g} s: {info.health_description}'
                     context.post(i.CheckFailed(task=context.name, reason=context.redact(why)))
+                # report changes, but give a starting plugin a few seconds before it is reported as unhealthy
                 elif info != plugin.info and (was_ready or age_s >= _UNHEALTHY_S):
                     plugin.info = replace(info, health_description=context.redact(info.health_description))
                     csi.set_plugin(running.task_id, plugin)
@@ -123,7 +128,7 @@ class CSIPluginHook(TaskHook):
 
     async def stop(self) -> None:
         """Remove the directory of the socket. What the plugin has mounted stays, for its successor to unmount."""
-        await asyncio.to_thread(self.context.deps.csi.host.remove_plugin, self._sockets)
+        await asyncio.to_thread(self.context.deps.csi.host.remove_plugin, self._socket_dir)
 
 
 def _absolute(path: str) -> str:

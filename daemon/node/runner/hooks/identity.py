@@ -47,8 +47,18 @@ class IdentityHook(TaskHook):
         identities = self.context.task.identities
         delivered = start.delivered
         owner = await self.context.owner(start.capabilities)
+        tokens = await self._tokens_for_start(identities, owner, delivered)
+        delivered.first += tokens.values()
+        delivered.tokens |= {
+            identity.variable: tokens[identity.name] for identity in identities if identity.env
+        }
+
+    async def _tokens_for_start(
+        self, identities: Sequence[Identity], owner: Owner | None, delivered: Delivered
+    ) -> dict[str, str]:
+        """New tokens by name, or those of the last start if no server signs in time. Raises: HookError."""
         last = self.context.delivered
-        # even if they have expired: the task would have no better ones if it had kept running
+        # even expired tokens are reused: the task would have no better ones if it had kept running
         can_reuse = all(identity.name in last.identities for identity in identities)
         timeout_s = _RESTART_TIMEOUT_S if can_reuse else _START_TIMEOUT_S
         for attempt in count():
@@ -62,15 +72,12 @@ class IdentityHook(TaskHook):
                     delivered.identities = dict(last.identities)
                     delivered.renew_ns = dict(last.renew_ns)
                     break
-                # the wait for absent servers must not use up the task's restarts
+                # while no leader responds, keep waiting: a failed start would use up one of the task's restarts
                 if not self.context.deps.is_cut_off():
                     raise
-                if not attempt:
+                if attempt == 0:
                     self.context.note(f"{MISSING_INPUT}a response from the servers")
-        delivered.first += tokens.values()
-        delivered.tokens |= {
-            identity.variable: tokens[identity.name] for identity in identities if identity.env
-        }
+        return tokens
 
     async def poststart(self, running: Running) -> None:
         """Renew tokens before they expire, and apply their `change_mode`."""
@@ -112,7 +119,7 @@ class IdentityHook(TaskHook):
                 tokens = await self._sign()
         except TimeoutError:
             raise _Unsigned(f"no server has signed its identities within {timeout_s:g} s") from None
-        # the user of an image is not known, and must be able to read its token
+        # without a known owner (the image chooses the user), the file keeps the default permissions, so it is readable
         mode = Template(perms="0600") if owner is not None else Template()
         for identity in identities:
             if identity.file:
@@ -135,7 +142,10 @@ class IdentityHook(TaskHook):
         return {identity.name: tokens[identity.name] for identity in identities}
 
     async def _sign(self) -> Mapping[str, str]:
-        """Ask for new tokens until a server answers. After a boot, every other try accepts one without a leader."""
+        """Ask for new tokens until a server answers.
+
+        At the task's first start since the boot, every second try also accepts the answer of a server without a leader.
+        """
         name = self.context.name
         deps = self.context.deps
         is_first_start = not self.context.has_delivered
@@ -158,7 +168,7 @@ class IdentityHook(TaskHook):
     ) -> list[Identity]:
         """Wait until tokens must be renewed. Returns their identities."""
         now_ns = self.context.deps.now_ns()
-        # a clock that was set back must not let a token expire
+        # the wait is capped at the longest interval (jitter 1.1), in case the clock was set back
         left_ns = {
             identity: min(renew_ns.get(identity.name, 0) - now_ns, _interval_ns(identity, 1.1))
             for identity in identities

@@ -65,7 +65,10 @@ class SeedsHook(TaskHook):
                 self.context.note(f'Volume "{volume.name}": {text}', EventType.TASK_SETUP)
 
     def _holders(self, label: str) -> list[tuple[User, str]]:
-        """The last allocations whose tasks have a copy that belongs into the volume."""
+        """The ended or stopping tasks whose writable copies must be merged into the volume `label`.
+
+        Returns pairs of an allocation's runner and a task's name. Of allocations with the same name, the newest counts.
+        """
         job = self.context.placed().job
         latest: dict[tuple[str, str], tuple[User, str]] = {}
         owners = self.context.deps.allocations_of(job)
@@ -75,7 +78,7 @@ class SeedsHook(TaskHook):
                 targets = lasting_copies(placed.job, placed.group, task)
                 if any(_subpath(job, label, task.name, target) for target in targets):
                     latest[placed.alloc.name, task.name] = owner, task.name
-        # one that still serves is replaced after this one, and merged then
+        # the copy of an allocation that keeps running is merged later, when its own replacement starts
         return [(owner, task) for owner, task in latest.values() if owner.done.is_set() or owner.is_leaving]
 
     def _merge(self, path: str, mount: VolumeMount, holders: list[tuple[User, str]]) -> list[str]:
@@ -84,7 +87,7 @@ class SeedsHook(TaskHook):
         root = _kept_root(self.context)
         events = []
         with seeded.opened(path) as volume:
-            # they may have ended under an earlier version
+            # an earlier version of the agent did not move a task's copies out when the task ended
             for holder, task in holders:
                 kept_copies.keep(root, holder.placed, holder.layout, task)
             copies = []

@@ -67,7 +67,7 @@ class ServiceHook:
         #: the instances that were reported last.
         self._instances: tuple[ServiceInstance, ...] = ()
         #: the running checks by id.
-        self._running: dict[str, ServiceCheck] = {}
+        self._running_checks: dict[str, ServiceCheck] = {}
         #: the events that were added, with the ids of their instances.
         self._noted: set[tuple[str, str]] = set()
         #: the version whose routes an update in place has ended, and until when their requests may be open.
@@ -88,7 +88,7 @@ class ServiceHook:
             self._registrations = (
                 registrations_of(placed, self._deps.view(), rendered) if placed.group.all_services else ()
             )
-        if not self._registrations and not self._instances and not self._running:
+        if not self._registrations and not self._instances and not self._running_checks:
             return None
         checked = filter(self._should_check, self._registrations)
         self._set_checks(
@@ -167,7 +167,7 @@ class ServiceHook:
         return own_address(self._placed) if self._placed else ""
 
     def _with_task_address(self, check: ServiceCheck) -> ServiceCheck:
-        """The check, aimed at the task's own address if it asks for that. A task without one listens on the node's."""
+        """The check, aimed at the task's own address if its mode asks for that; at the node's if the task has none."""
         mode = check.check.address_mode
         if mode == "driver" and (address := self._address_of(check.task)):
             return check._replace(probe=replace(check.probe, host=address))
@@ -178,9 +178,9 @@ class ServiceHook:
 
     def _set_checks(self, checks: tuple[ServiceCheck, ...]) -> None:
         wanted = {check.id: check for check in checks}
-        if wanted == self._running:
+        if wanted == self._running_checks:
             return
-        self._running = wanted
+        self._running_checks = wanted
         self.checks.set_checks(
             checks, self._deps.now_ns(), still_listed(self._instances, self._registrations)
         )
@@ -217,16 +217,17 @@ class ServiceHook:
     def _first_event(self, kind: str, task: TaskState) -> str:
         """The type of event for the first result of a check; "": it gets none.
 
-        Many programs fail their first check while they start, so most first results are no news.
+        Many programs fail their first check while they start. So a first failure is reported only after a restart, as
+        pending, and any other first result only if the task was last reported as down.
         """
         last = task.last_check_event
         if last:
-            is_down = last in (EventType.CHECK_FAILING, EventType.CHECK_PENDING)
+            was_reported_down = last in (EventType.CHECK_FAILING, EventType.CHECK_PENDING)
         else:
-            is_down = self._core.record.healthy is False
+            was_reported_down = self._core.record.healthy is False
         if kind != EventType.CHECK_FAILING:
-            return kind if is_down else ""
-        return EventType.CHECK_PENDING if task.restarts and not is_down else ""
+            return kind if was_reported_down else ""
+        return EventType.CHECK_PENDING if task.restarts and not was_reported_down else ""
 
     def _report(self) -> None:
         """Report the status of the checks to the core, if it has changed."""
@@ -251,7 +252,11 @@ class ServiceHook:
             self._post(checked)
 
     def with_former_routes(self, spec: AllocSpec, placed: Placed) -> AllocSpec:
-        """The spec of an update in place. If that ends the routes, a stop soon after still waits for their requests."""
+        """Adjust the spec of an in-place update that has removed the routes.
+
+        Their requests may be open for another REQUEST_DRAIN_NS, so until then the spec keeps the shutdown delay and the
+        request draining of a routed group.
+        """
         now_ns = self._deps.now_ns()
         if placed.group.routed or spec.shutdown_delay_ns:
             self._former_requests_end_ns = 0
@@ -270,14 +275,15 @@ class ServiceHook:
         handles = {name: task.record.handle for name, task in core.tasks.items() if task.record.handle}
         listeners = routed_listeners(placed, handles)
         delay_ends_ns = core.delay_ends_ns
-        until_ns = delay_ends_ns - core.spec.shutdown_delay_ns + REQUEST_DRAIN_NS
+        delay_began_ns = delay_ends_ns - core.spec.shutdown_delay_ns
+        until_ns = delay_began_ns + REQUEST_DRAIN_NS
         while self._deps.now_ns() < until_ns and await self._deps.prober.has_connections(listeners):
             await asyncio.sleep(_DRAIN_POLL_S)
             if core.delay_ends_ns != delay_ends_ns:
-                return  # a stop has followed a restart with a delay of its own, or does not wait at all
+                return  # meanwhile a stop has begun a new delay, or has skipped this one
         self._post(i.GroupDelayOver())
 
     def close(self) -> None:
         """Stop all checks."""
-        if self._running:
+        if self._running_checks:
             self._deps.prober.set_checks(self._core.spec.alloc_id, {}, self._on_result, self._run_script)

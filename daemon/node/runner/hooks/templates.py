@@ -93,12 +93,14 @@ class TemplateHook(TaskHook):
         return _Previous(digests, env)
 
     def _reuse(self, previous: _Previous, start: Start) -> None:
+        """Start with the files and the environment of the previous render."""
         delivered, last = start.delivered, self.context.delivered
         delivered.env.update(previous.env)
         delivered.notified = previous.digests
         delivered.rendered_ns = dict(last.rendered_ns)
         delivered.inherit_values(last)
         if not self.context.has_delivered:
+            # the files date from before a reboot, so the secrets in them are unknown and cannot be redacted
             delivered.has_unknown_values = True
             delivered.first += previous.env.values()
         start.wrote_files = True
@@ -109,13 +111,13 @@ class TemplateHook(TaskHook):
         templates = context.task.templates
         changed = self._renderer.changed
         if not running.recovered:
-            first = [
+            with_first_script = [
                 each for each in templates if each.change_script and each.change_script.run_on_first_render
             ]
-            await run_scripts(context, running, first)
+            await run_scripts(context, running, with_first_script)
         if not context.delivered.notified:
             context.delivered.notified = await self._read_digests()
-        reported = ""
+        last_problem = ""
         while not all(each.once for each in templates):
             seen = changed.value
             retry_s = None
@@ -125,9 +127,9 @@ class TemplateHook(TaskHook):
                 # nothing wakes us when a full disk has space again
                 problem = f"The previously rendered files are kept: {error}"
                 retry_s = _RETRY_S
-            if problem and problem != reported:
+            if problem and problem != last_problem:
                 context.note(problem)
-            reported = problem
+            last_problem = problem
             await changed.wait_past(seen, timeout_s=retry_s)
             await pacing.debounce(templates, changed)
 
@@ -152,7 +154,7 @@ class TemplateHook(TaskHook):
         # changes that arrived during the delay are merged into this one
         due, digests, problem = await self._rerender(capabilities)
         if not problem and pacing.needs_restart_slot(due) and not has_slot:
-            return await self._apply_changes(running)  # one of those needs a slot, so begin again
+            return await self._apply_changes(running)  # a merged change needs a restart slot, so begin again
         restarts = any(each.change_mode == "restart" for each in due)
         if restarts and not problem:
             problem = await self._restart_blocker(capabilities)
@@ -160,14 +162,20 @@ class TemplateHook(TaskHook):
             paths = ", ".join(each.destination.removeprefix(f"{context.layout.root}/") for each in due)
             await context.restart(f"Its templates have changed: {paths}", is_staggered=has_slot)
         else:
+            # a restart that a problem prevents stays due, because its templates are not recorded as notified
             due = [each for each in due if each.change_mode != "restart"]
-            signals = [template.change_signal for template in due if template.change_mode == "signal"]
-            for signal in dict.fromkeys(signals):
-                await send_signal(context, running, signal, "Its templates have changed")
-            await run_scripts(context, running, [each for each in due if each.change_mode == "script"])
+            await self._notify(running, due)
         context.delivered.notified.update({each.destination: digests[each.destination] for each in due})
         context.save()
         return problem
+
+    async def _notify(self, running: Running, due: list[Template]) -> None:
+        """Send the signals and run the scripts of these changed templates, each once."""
+        context = self.context
+        signals = [template.change_signal for template in due if template.change_mode == "signal"]
+        for signal in dict.fromkeys(signals):
+            await send_signal(context, running, signal, "Its templates have changed")
+        await run_scripts(context, running, [each for each in due if each.change_mode == "script"])
 
     async def _rerender(self, capabilities: Capabilities) -> tuple[list[Template], dict[str, str], str]:
         """Write the files that can be rendered now.
@@ -203,7 +211,7 @@ class TemplateHook(TaskHook):
         return due, digests, problem
 
     async def _restart_blocker(self, capabilities: Capabilities) -> str:
-        """Why a restart would fail on what only a start reads, `once` templates and secrets; "" if it would not."""
+        """Why a restart would fail, or "". Checks the `once` templates and the secrets, which only a start reads."""
         templates, inputs = self._renderer.resolve(capabilities, self.context.delivered)
         once = [each for each in templates if each.once]
         _, why = await self._renderer.try_texts(once, inputs, self.context.task.secrets)
