@@ -73,7 +73,7 @@ class Acl:
         self.token_use: dict[str, int] = {}
 
     def observe(self, changes: Changes) -> None:
-        """Consumer of changes."""
+        """Drop the cached rights that a log entry makes stale, and authorize the running calls again."""
         if "policies" in changes.tables:
             self._compiled.clear()
             self._attached = None
@@ -81,10 +81,10 @@ class Acl:
             if accessor not in self._context.state.acl.tokens:
                 self.token_use.pop(accessor, None)
         if changes.reset:
-            # a restore usually removes the token that has asked for it, which must still learn that it has succeeded
+            # stop supervising the restore itself: it usually deletes its caller's token, but must still respond
             self._running = {
-                limit: (request, call)
-                for limit, (request, call) in self._running.items()
+                timeout: (request, call)
+                for timeout, (request, call) in self._running.items()
                 if call.operation is not SNAPSHOT_RESTORE
             }
         if self._running and ("policies" in changes.tables or "tokens" in changes.tables):
@@ -122,15 +122,22 @@ class Acl:
         if call.operation is ACL_BOOTSTRAP and call.caller.entry is Entry.FULL:
             self._admit_bootstrap(request, call)
         elif not self._resolve(request.token, call):
-            until = self._context.clock.mono_s() + ARRIVAL_S
-            while (left_s := until - self._context.clock.mono_s()) > 0:
-                await self._context.waiters.wait(("tokens",), left_s)
-                if self._resolve(request.token, call):
-                    return
-            self._refuse_unknown(call)
+            await self._wait_for_token(request.token, call)
+
+    async def _wait_for_token(self, secret: str, call: Call) -> None:
+        """Give an unknown token time to be replicated to this server. Raises: PermissionDenied."""
+        until = self._context.clock.mono_s() + ARRIVAL_S
+        while (left_s := until - self._context.clock.mono_s()) > 0:
+            await self._context.waiters.wait(("tokens",), left_s)
+            if self._resolve(secret, call):
+                return
+        self._refuse_unknown(call)
 
     def _admit_bootstrap(self, request: Any, call: Call) -> None:
-        """Tasks and proxies are on loopback too, so HTTP from there suffices only in a cluster without jobs."""
+        """Allow a bootstrap over HTTP with a management token, or from loopback while the cluster has no jobs.
+
+        Once there are jobs, a request from loopback may come from a task or a proxy.
+        """
         state = self._context.state
         caller = call.caller
         is_local = is_loopback(caller.address) and not (caller.key or caller.is_relayed)
@@ -161,7 +168,10 @@ class Acl:
         return False
 
     def _anonymous_rights(self, call: Call) -> Rights:
-        """Also sets the call's bearer. Raises: PermissionDenied."""
+        """The rights of a request without a token, cached by kind of route. Also sets the call's bearer.
+
+        Raises: PermissionDenied.
+        """
         caller = call.caller
         if caller.entry is Entry.TASK:
             refuse(call.operation.name, "the Task API needs a token")
@@ -171,7 +181,7 @@ class Acl:
             return self._compiled[is_basic_route]
         everywhere = OF_EVERY_TOKEN | PUBLIC if is_basic_route else OF_EVERY_TOKEN
         policy = self._context.state.acl.policies.get(ANONYMOUS)
-        return self._keep(is_basic_route, Rights(everywhere, [policy] if policy else []))
+        return self._cache_rights(is_basic_route, Rights(everywhere, [policy] if policy else []))
 
     def _token_rights(self, token: SealedToken, call: Call) -> Rights:
         """Also sets the call's bearer. Raises: PermissionDenied."""
@@ -186,7 +196,7 @@ class Acl:
         key = (token.policies, token.roles)
         if key in self._compiled:
             return self._compiled[key]
-        return self._keep(key, Rights(OF_EVERY_TOKEN, self._context.state.acl.policies_of(token)))
+        return self._cache_rights(key, Rights(OF_EVERY_TOKEN, self._context.state.acl.policies_of(token)))
 
     def of_task(self, task: Workload) -> Rights:
         """What a task may do, with its token and in its templates."""
@@ -198,10 +208,10 @@ class Acl:
             policies = [each for each in self._attached if each.job_acl and each.job_acl.includes(task)]
             reads_all = self._context.jobs_read_all_variables
             rights = Rights(OF_EVERY_TOKEN, policies, workload=task, reads_all_variables=reads_all)
-            self._keep(task, rights)
+            self._cache_rights(task, rights)
         return rights
 
-    def _keep(self, key: Hashable, rights: Rights) -> Rights:
+    def _cache_rights(self, key: Hashable, rights: Rights) -> Rights:
         if len(self._compiled) >= _COMPILED_MAX:
             self._compiled.clear()
         self._compiled[key] = rights
@@ -217,7 +227,7 @@ class Acl:
     # ---- calls that last ----
 
     def confirm(self, request: Any, call: Call) -> None:
-        """Judge the caller again: even a right of an unchanged token may be gone. Raises: PermissionDenied."""
+        """Authorize the call again, if the state has changed since the last time. Raises: PermissionDenied."""
         if self._context.state.index != call.judged_at:
             call.judged_at = self._context.state.index
             if not self._resolve(request.token, call):
@@ -231,23 +241,24 @@ class Acl:
     @asynccontextmanager
     async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:
         """Surrounds a handler, and ends it with PermissionDenied when its caller loses the right to it."""
-        limit = asyncio.timeout(None)
+        # it has no deadline: `_recheck` makes it expire in order to cancel the handler
+        timeout = asyncio.timeout(None)
         try:
-            async with limit:
-                self._running[limit] = request, call
+            async with timeout:
+                self._running[timeout] = request, call
                 if self._timer is None:
                     self._timer = asyncio.get_running_loop().call_later(RECHECK_S, self._tick)
                 yield
         except TimeoutError:
-            if limit not in self._refusals:
+            if timeout not in self._refusals:
                 raise
         finally:
-            self._running.pop(limit, None)
-            refusal = self._refusals.pop(limit, None)
+            self._running.pop(timeout, None)
+            refusal = self._refusals.pop(timeout, None)
             if not self._running and self._timer is not None:
                 self._timer.cancel()
                 self._timer = None
-        # also if the handler has finished first: its answer may contain what was written after the revocation
+        # refuse even if the handler has finished: its answer may contain data written after the revocation
         if refusal is not None:
             raise refusal
 
@@ -256,10 +267,11 @@ class Acl:
         self._recheck()
 
     def _recheck(self) -> None:
-        # thousands of blocking queries usually share a few tokens
+        """Authorize all running calls again, and cancel those that are now refused."""
+        # the current rights of each kind of caller, because thousands of blocking queries share a few tokens
         current: dict[tuple[str, Role, Entry], Rights] = {}
         ended = []
-        for limit, (request, call) in self._running.items():
+        for timeout, (request, call) in self._running.items():
             before = call.rights
             who = (request.token, call.caller.role, call.caller.entry)
             if current.get(who) is before:
@@ -272,11 +284,11 @@ class Acl:
                     authorize(self._context.state, request, call)
             except PermissionDenied as error:
                 call.rights = NOBODY
-                self._refusals[limit] = error
-                ended.append(limit)
-        for limit in ended:
-            del self._running[limit]
-            limit.reschedule(0)
+                self._refusals[timeout] = error
+                ended.append(timeout)
+        for timeout in ended:
+            del self._running[timeout]
+            timeout.reschedule(0)
 
 
 # Verifies the default identity of a task when it is used as a token for the API.
@@ -309,7 +321,10 @@ class WorkloadTokens:
         self._verified: dict[str, _Claims] = {}
 
     def task_of(self, token: str, operation: str) -> Task | None:
-        """None: this region has not signed it. Raises: PermissionDenied, when it is not valid for the API now."""
+        """The task that a token identifies; None if this region has not signed the token.
+
+        Raises: PermissionDenied, if the token is signed but not valid for the API now.
+        """
         state = self._context.state
         claims = self._verified.get(token) or self._verify(token)
         if claims is None or not state.variables.has_root_key(claims.key_id):

@@ -22,17 +22,20 @@ def find_and_authorize(state: State, request: Any, call: Call) -> None:
     Raises: PermissionDenied; NotFound, also for an object in a namespace where the caller has no rights; InvalidInput.
     """
     needs = call.operation.needs
-    of: Target | None = getattr(needs, "of", None)
-    named: Any = getattr(request, of.field) if of is not None else None
-    if of is not None and of.kind == "submitted job":
+    target: Target | None = getattr(needs, "of", None)
+    if target is None:
+        authorize(state, request, call)
+        return
+    named: Any = getattr(request, target.field)
+    if target.kind == "submitted job":
         call.target = named
-    elif of is not None and of.kind not in ("job", "node"):
-        call.target = find(state, of.kind, named, call.rights.has_any)
-    # before the lookup, so that a refused caller does not learn which jobs and nodes exist
+    elif target.kind not in ("job", "node"):
+        call.target = find(state, target.kind, named, call.rights.has_any)
     authorize(state, request, call)
-    if of is not None and of.kind == "job":
+    # jobs and nodes are looked up only now, so that a refused caller does not learn which ones exist
+    if target.kind == "job":
         call.target = find_job(state, namespace_of(request.namespace), named)
-    elif of is not None and of.kind == "node":
+    elif target.kind == "node":
         call.target = find(state, "node", named)
 
 
@@ -46,8 +49,9 @@ def authorize(state: State, request: Any, call: Call) -> None:
     if isinstance(needs, OnNamed):
         call.require(capability, attrgetter(needs.field)(request))
     elif not isinstance(needs, InNamespace):
-        # a node that asks about itself has passed the check of its role
-        if call.bearer is not None or call.caller.role is not Role.NODE:
+        # a node needs no capability to ask about itself: the check of its role was enough
+        is_node = call.bearer is None and call.caller.role is Role.NODE
+        if not is_node:
             call.require(capability)
     elif isinstance(needs, OnVariable):
         namespace = namespace_of(request.namespace)
@@ -76,6 +80,7 @@ def _namespace(request: Any, call: Call) -> str:
 
 
 def _is_isolated(state: State, request: Any, call: Call) -> bool:
+    """Whether the task that `alloc exec` names has an isolating driver; if it names none, whether all tasks do."""
     alloc = call.target
     job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
     group = job.group(alloc.task_group) if job is not None else None
@@ -90,7 +95,8 @@ def require_volumes(job: Job, call: Call) -> None:
         for volume in group.volumes.values():
             if volume.type == "csi":
                 call.require("csi-mount-volume", job.namespace)
-            if volume.type != "csi" or volume.source not in job.denied_host_volumes:
+            may_get_host_volume = volume.type != "csi" or volume.source not in job.denied_host_volumes
+            if may_get_host_volume:
                 call.require(volume.mount_capability, volume.source)
         if group.csi_plugin_ids:
             call.require("csi-register-plugin", job.namespace)

@@ -73,13 +73,14 @@ class Keyring:
         def is_proved(proof: bytes, joins: tuple[bytes, ...]) -> bool:
             return any(hmac.compare_digest(proof, join_proof(join, key, node_id)) for join in joins)
 
-        others = [proof for proof in proofs if not is_proved(proof, self._secrets.joins)]
-        # a released node does not say which pool its join key is for
-        for proof in others:
+        pool_proofs = [proof for proof in proofs if not is_proved(proof, self._secrets.joins)]
+        # a proof does not name its pool, so try the join keys of every pool
+        for proof in pool_proofs:
             for pool in self._state.scopes.node_pools():
                 if is_proved(proof, pool_joins(self._secrets, pool)):
                     return pool
-        return "" if len(others) < len(proofs) else None
+        has_general_proof = len(pool_proofs) < len(proofs)
+        return "" if has_general_proof else None
 
     def servers(self) -> tuple[str, ...]:
         """Public keys of the servers. Raises Unavailable where there are none."""

@@ -77,16 +77,7 @@ class PolicyEndpoints(ResourceEndpoints):
             if request.enforce and not call.rights.has_somewhere(capability):
                 why = f"it needs {needed(capability, '*')}, which {self._context.who(call)} lacks"
                 refuse(asked, why, capability=capability)
-            kind = KIND_OF.get(capability, "")
-            namespace = namespace_of(request.namespace)
-            if kind == "namespace":
-                name = namespace
-            elif kind == "variables":
-                name = variable_name(namespace, request.name.strip("/"))
-            elif kind and KINDS[kind].is_named:
-                name = request.name
-            else:
-                name = ""
+            name = _object_name(capability, request)
             verdicts.append(
                 api.Verdict(
                     operation=asked,
@@ -124,7 +115,7 @@ class RoleEndpoints(ResourceEndpoints):
         return found
 
     async def put(self, request: api.RolePutRequest, call: Call) -> api.RoleResponse:
-        """Create or replace a role. A policy that it lists already may have been deleted since."""
+        """Create or replace a role. Only the policies that are added to it must exist."""
         role = request.role
         stored = self._context.state.acl.roles.get(request.role.id)
         listed = {link.name for link in stored.policies} if stored is not None else set()
@@ -153,7 +144,10 @@ class RoleEndpoints(ResourceEndpoints):
 
 
 def _capabilities(asked: str) -> list[tuple[str, str]]:
-    """The operations that a question is about, each with its capability. Raises: InvalidInput."""
+    """The (label, capability) pairs to check. Raises: InvalidInput.
+
+    `asked` is a capability, a policy's shorthand for several, the name of an operation, or "" for all operations.
+    """
     known = {
         name: each.needs.capability
         for name, each in sorted(api.OPERATIONS.items())
@@ -172,3 +166,14 @@ def _capabilities(asked: str) -> list[tuple[str, str]]:
             "`encamp acl check` without an argument lists the operations"
         )
     return list(found)
+
+
+def _object_name(capability: str, request: api.CheckRequest) -> str:
+    """The name of the object on which to check a capability; "" if it applies to no named object."""
+    kind = KIND_OF.get(capability, "")
+    namespace = namespace_of(request.namespace)
+    if kind == "namespace":
+        return namespace
+    if kind == "variables":
+        return variable_name(namespace, request.name.strip("/"))
+    return request.name if kind and KINDS[kind].is_named else ""

@@ -78,7 +78,7 @@ class TokenEndpoints(ResourceEndpoints):
         if self._config.data_dir is not None:
             with suppress(OSError, ValueError):
                 reset_index = int((self._config.data_dir / RESET_FILE).read_text())
-        secret = _uuid("secret", request.bootstrap_secret)
+        secret = _checked_uuid("secret", request.bootstrap_secret)
         first = Token(name="Bootstrap Token", type=MANAGEMENT, global_=True, secret_id=secret)
         # a reset file that is left over from a lost cluster must not prevent the first bootstrap
         reset_index = reset_index if self._context.state.acl.reset_index else 0
@@ -92,28 +92,33 @@ class TokenEndpoints(ResourceEndpoints):
         is_new = not token.accessor_id and not token.secret_id
         is_imported = stored is None and bool(token.accessor_id and token.secret_id)
         if is_new or is_imported:
-            if token.secret_id and token.type == MANAGEMENT:
-                raise InvalidInput(
-                    "only a client token can be imported with its ids", reason="management_upload"
-                )
-            _uuid("accessor", token.accessor_id)
-            _uuid("secret", token.secret_id)
-            creators = self._context.creators(call)
-            if self._is_blocked(creators):
-                refuse(call.operation.name, "this token is being revoked, with the token that created it")
-            token = replace(token, expiration_time_ns=self._expiry(request), creators=creators)
-            return self._written(await self._tokens.create(token))
+            return await self._create(token, request, call)
+        return await self._update(token, request.expiration_ttl_ns)
+
+    async def _create(self, token: Token, request: api.TokenPutRequest, call: Call) -> api.TokenResponse:
+        """Store a new token. An imported one already has its accessor and secret."""
+        if token.secret_id and token.type == MANAGEMENT:
+            raise InvalidInput("only a client token can be imported with its ids", reason="management_upload")
+        _checked_uuid("accessor", token.accessor_id)
+        _checked_uuid("secret", token.secret_id)
+        creators = self._context.creators(call)
+        if self._is_blocked(creators):
+            refuse(call.operation.name, "this token is being revoked, with the token that created it")
+        token = replace(token, expiration_time_ns=self._expiry(request), creators=creators)
+        return self._written(await self._tokens.create(token))
+
+    async def _update(self, token: Token, ttl_ns: int) -> api.TokenResponse:
+        """Change the name, type, policies and roles of a stored token, and refuse any other change."""
         before = self._tokens.open(self._tokens.find(token.accessor_id))
         # clients send back the TTL that they have read, which is rounded to seconds
-        ttl_ns = request.expiration_ttl_ns
         if ttl_ns and abs(before.create_time_ns + ttl_ns - before.expiration_time_ns) >= NS_PER_S:
-            # programs match on the beginning
+            # programs match on the beginning of this message
             raise InvalidInput("cannot update expiration TTL of a token; create a new one")
-        is_same_time = token.expiration_time_ns in (0, before.expiration_time_ns)
+        keeps_expiry = token.expiration_time_ns in (0, before.expiration_time_ns)
         if (
             token.global_ != before.global_
             or token.secret_id not in ("", before.secret_id)
-            or not is_same_time
+            or not keeps_expiry
         ):
             raise InvalidInput(
                 "the secret, the expiry and the regions of a token cannot change; create a new one"
@@ -133,6 +138,7 @@ class TokenEndpoints(ResourceEndpoints):
         return api.Empty(index=self._context.state.index)
 
     def _is_blocked(self, creators: tuple[str, ...]) -> bool:
+        """Whether the caller may create no tokens now. `creators`: its own accessor, then those of its ancestors."""
         now_s = self._context.clock.mono_s()
         in_force = (block for block in self._blocks if now_s < block.until_s)
         return any(block.ancestor in creators and creators[0] != block.spared for block in in_force)
@@ -160,6 +166,7 @@ class TokenEndpoints(ResourceEndpoints):
         return replace(token, policies=policies, roles=tuple(roles.values()))
 
     def _expiry(self, request: api.TokenPutRequest) -> int:
+        """When a new token expires; 0 for never. Raises: InvalidInput, if its TTL is out of bounds."""
         now_ns = self._context.clock.wall_ns()
         at_ns = request.acl_token.expiration_time_ns
         if not at_ns and not request.expiration_ttl_ns:
@@ -188,7 +195,7 @@ class TokenEndpoints(ResourceEndpoints):
         return api.TokenResponse(index=token.modify_index, token=self._tokens.shown(token))
 
 
-def _uuid(what: str, text: str) -> str:
+def _checked_uuid(what: str, text: str) -> str:
     if text and not _UUID.fullmatch(text):
         raise InvalidInput(f"the {what} of a token must be a UUID in lower case")
     return text

@@ -104,7 +104,7 @@ class AlertEndpoints(ResourceEndpoints):
 
     @handles(api.ALERT_SILENCE_OWN)
     async def silence_own(self, request: api.SilenceRequest, call: Call) -> api.Empty:
-        """Like `silence`, within one namespace. No team can use up the silences of the cluster."""
+        """Like `silence`, within one namespace. Each has a limit, so that it cannot use up the cluster's silences."""
         row = self._silence_of(replace(request, in_namespace=True), call)
         others = [
             each for each in self._silences() if each.namespace == row.namespace and each.key != row.key
@@ -123,7 +123,7 @@ class AlertEndpoints(ResourceEndpoints):
         return api.Empty(index=changes.index)
 
     def _silence_of(self, request: api.SilenceRequest, call: Call) -> Silence:
-        """Raises: InvalidInput, NotFound."""
+        """The checked silence of a request. A duration of 0 ends an existing one. Raises: InvalidInput, NotFound."""
         context = self._context
         pattern = request.pattern.rstrip("/")
         if pattern.partition("/")[0] not in (*KINDS, "*"):
@@ -186,6 +186,7 @@ class AlertEndpoints(ResourceEndpoints):
                     f"there is no namespace {name[:140]!r}; leave out `namespaces` to select all"
                 )
         url = spec.url or deliveries.variable(spec.url_from)["url"]
+        # without a message, `send` only checks the URL
         if not is_webhook(url) and (problem := await deliveries.send(url=url)):
             raise InvalidInput(f"notifier {spec.name!r}: {problem}")
         secret = None
@@ -198,7 +199,7 @@ class AlertEndpoints(ResourceEndpoints):
 
     @handles(api.NOTIFIER_COMPARE)
     async def compare(self, request: api.NotifierCompareRequest, call: Call) -> api.NotifierCompareResponse:
-        """For the plan of `encamp apply`."""
+        """Which secret fields of a notifier differ from the stored ones, for the plan of `encamp apply`."""
         row = self.find(request.notifier.name, call)
         new = request.notifier.secrets
         old = self._leader().deliveries.secrets(row) if row.secret else {}

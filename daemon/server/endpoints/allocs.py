@@ -31,7 +31,7 @@ class AllocEndpoints(Endpoints):
         def read() -> api.AllocListResponse:
             found: Iterable[Found]
             if request.eval or request.node:
-                found = self._of_one(request, call)
+                found = self._of_eval_or_node(request, call)
             else:
                 start = index_of_key(request.next_token) if request.next_token else None
                 found = state.allocs_newest(start, _wanted(request, call), backwards=request.oldest_first)
@@ -50,7 +50,7 @@ class AllocEndpoints(Endpoints):
 
         return await blocking(self._context, request, read, "allocs")
 
-    def _of_one(self, request: api.AllocListRequest, call: Call) -> Sequence[Found]:
+    def _of_eval_or_node(self, request: api.AllocListRequest, call: Call) -> Sequence[Found]:
         """Allocations of one evaluation or node: few enough to be sorted."""
         state = self._context.state
         if request.eval:
@@ -91,11 +91,11 @@ class AllocEndpoints(Endpoints):
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
         can_record_user = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
         now_ns = self._context.clock.now_ns()
-        by_policy = request.reschedule and job.type == JobType.BATCH
+        uses_reschedule_policy = request.reschedule and job.type == JobType.BATCH
         transition = DesiredTransition(
             migrate=True,
-            reschedule=by_policy,
-            migrate_disable_placement=by_policy and not has_attempt(job, alloc, now_ns),
+            reschedule=uses_reschedule_policy,
+            migrate_disable_placement=uses_reschedule_policy and not has_attempt(job, alloc, now_ns),
             no_shutdown_delay=request.no_shutdown_delay,
             by_user=can_record_user,
         )

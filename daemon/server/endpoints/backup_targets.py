@@ -36,7 +36,7 @@ class BackupTargetEndpoints(PlainEndpoints):
         target = request.target
         before = self._table.get(target.name)
         if target.verify_data is None and context.state.feature_level >= PAUSES_SINCE:
-            # reading costs money in some storages, so an upgrade does not turn it on
+            # on for a new target, unchanged for an existing one: some storage providers charge for reads
             target = replace(target, verify_data=before is None or bool(before.verify_data))
         answer = await super().put(replace(request, target=target), call)
         if before is None or before.repository == target.repository:

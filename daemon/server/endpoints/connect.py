@@ -142,21 +142,21 @@ class ConnectEndpoints:
         state = self._context.state
         alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         group = self._group(alloc)
-        names: set[str] = set()
-        is_route = False
+        mesh_names: set[str] = set()
+        is_route_backend = False
         if group is not None:
             for name, connect in group.connects:
-                names.update((name, *connect.accepted(name)))
+                mesh_names.update((name, *connect.accepted(name)))
             if group.route_ports:
-                is_route = request.service == backend_name(alloc.namespace, alloc.job_id)
-        if not is_route and request.service not in names:
+                is_route_backend = request.service == backend_name(alloc.namespace, alloc.job_id)
+        if not is_route_backend and request.service not in mesh_names:
             raise PermissionDenied(
                 f"allocation {alloc.id} has no service {request.service[:80]!r} in the mesh"
             )
         await self._authorities.ensure(AUTHORITY)
         uri = spiffe_id(f"{state.cluster_id}.encamp", self._context.region, alloc.namespace, request.service)
-        # Caddy verifies only host names
-        certified = Names(request.service, dns=[request.service] if is_route else [], uris=[uri])
+        # the ingress proxy (Caddy) verifies only DNS names, so the backend of a route needs one
+        certified = Names(request.service, dns=[request.service] if is_route_backend else [], uris=[uri])
         signed = self._authorities.sign(AUTHORITY, request.public_key, certified, CERTIFICATE_TTL_NS)
         authority = await self._authorities.ensure(AUTHORITY)
         return api.MeshSignResponse(

@@ -33,7 +33,7 @@ _KEYS_BYTES_MAX = 8 * 2**20
 #: interval of looks at the servers, whose topic would wake the query at every write.
 _SERVERS_S = 10.0
 #: a list is made again after this many times the time that it took, so that it costs at most a twentieth of a core.
-_REST = 20
+_PAUSE_FACTOR = 20
 
 
 class _Listing(Generic[T]):
@@ -46,7 +46,7 @@ class _Listing(Generic[T]):
         self._version = version
         self._make = make
         self._made_for: object = None
-        self._next_s = 0.0
+        self._not_before_s = 0.0
         self._rows: tuple[T, ...] = ()
         self.digest = ""
 
@@ -59,18 +59,18 @@ class _Listing(Generic[T]):
         return self._context.state.restored_index, self._version()
 
     async def refresh(self) -> None:
-        """Make the list again, if that is needed."""
+        """Rebuild the list if it is stale. A pause between rebuilds limits their share of the CPU."""
         now_s = self._context.clock.mono_s
-        if self.is_stale and now_s() < self._next_s:
-            await asyncio.sleep(self._next_s - now_s())
+        if self.is_stale and now_s() < self._not_before_s:
+            await asyncio.sleep(self._not_before_s - now_s())
         if self.is_stale:
             began_s = now_s()
             self._rows = tuple(self._make())
             self._made_for = self._current()
             self.digest = hashlib.sha256(msgspec.msgpack.encode(self._rows)).hexdigest()
-            self._next_s = now_s() + min(1.0, _REST * (now_s() - began_s))
+            self._not_before_s = now_s() + min(1.0, _PAUSE_FACTOR * (now_s() - began_s))
 
-    def unless(self, digest: str) -> tuple[T, ...] | None:
+    def rows_if_changed(self, digest: str) -> tuple[T, ...] | None:
         """The list; None when it has this digest."""
         return None if digest == self.digest else self._rows
 
@@ -82,13 +82,13 @@ class ConsulEndpoints:
         self._context = context
         self._encrypter = encrypter
         self._prefixes = tuple(each.strip("/") + "/" for each in public_prefixes)
-        of_keys = ("variables",) if self._prefixes else ()
-        self._topics = ("services", "nodes", *of_keys)
+        key_tables = ("variables",) if self._prefixes else ()
+        self._topics = ("services", "nodes", *key_tables)
         state = context.state
         self._members = _Listing(
             context, lambda: (members_index(state), len(state.servers())), lambda: members_of(state)
         )
-        self._keys = _Listing(context, lambda: [*map(state.table_index, of_keys)], self._public_keys)
+        self._keys = _Listing(context, lambda: [*map(state.table_index, key_tables)], self._public_keys)
 
     @handles(NODE_CATALOG)
     async def read(self, request: CatalogRequest, call: Call) -> CatalogResponse:
@@ -107,9 +107,11 @@ class ConsulEndpoints:
                 await self._context.waiters.wait(self._topics, min(_SERVERS_S, until - now_s()))
 
     def _changes(self, request: CatalogRequest) -> CatalogResponse:
+        """One page of the services that have changed since the node's index, with members and keys if they differ."""
         state = self._context.state
-        is_known = state.restored_index <= request.known_index <= state.index
-        is_whole, changed = state.services.changed_since(request.known_index if is_known else -1)
+        is_valid_index = state.restored_index <= request.known_index <= state.index
+        since_index = request.known_index if is_valid_index else -1  # -1 selects all services
+        is_whole, changed = state.services.changed_since(since_index)
         first = tuple(request.next_token.split("\0"))
         services: list[CatalogService] = []
         size = 0
@@ -130,9 +132,9 @@ class ConsulEndpoints:
             next_token=token,
             is_whole=is_whole,
             services=tuple(services),
-            members=self._members.unless(request.members_digest),
+            members=self._members.rows_if_changed(request.members_digest),
             members_digest=self._members.digest,
-            keys=self._keys.unless(request.keys_digest),
+            keys=self._keys.rows_if_changed(request.keys_digest),
             keys_digest=self._keys.digest,
         )
 

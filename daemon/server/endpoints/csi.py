@@ -81,19 +81,24 @@ class CSIEndpoints:
         if not infos:
             raise Conflict(f"no healthy task runs the CSI {name}; `encamp plugin status` lists the plugins")
         # a plugin that offers a controller can still mount an existing volume without one
-        is_offered = any(each.requires_controller for each in infos)
-        if (
-            not controllers
-            and is_offered
-            and (not wanted.external_id or self._expects_controller(wanted.plugin_id))
-        ):
+        lacks_controller = not controllers and any(each.requires_controller for each in infos)
+        must_be_created = not wanted.external_id
+        if lacks_controller and (must_be_created or self._expects_controller(wanted.plugin_id)):
             raise Conflict(
                 f'the CSI {name} needs a controller; run one with csi_plugin {{ type = "controller" }}'
             )
-        if not wanted.external_id and not any(each.can_create for each in controllers):
+        if must_be_created and not any(each.can_create for each in controllers):
             raise InvalidInput(f"the CSI {name} cannot create volumes; use `encamp volume register`")
-        # the plugin would take both for one volume, which two allocations could then claim
-        for other in csi.all():
+        self._require_unique(wanted)
+        return wanted if controllers else replace(wanted, state=READY)
+
+    def _require_unique(self, wanted: CSIVolume) -> None:
+        """Raises Conflict, if the plugin would take `wanted` and another volume for the same storage.
+
+        Two allocations could then claim that storage at once.
+        """
+        name = f'plugin "{wanted.plugin_id}"'
+        for other in self._context.state.volumes.csi.all():
             if other.plugin_id != wanted.plugin_id or other.key == wanted.key:
                 continue
             if not wanted.external_id and other.name == wanted.name:
@@ -102,7 +107,6 @@ class CSIEndpoints:
                 )
             if other.is_attachable and other.external_id == wanted.external_id:
                 raise Conflict(f"another volume of the {name} has this external_id")
-        return wanted if controllers else replace(wanted, state=READY)
 
     def _expects_controller(self, plugin_id: str) -> bool:
         """Whether a job has a controller of this plugin, which may only be late or unhealthy."""
@@ -180,7 +184,7 @@ class CSIEndpoints:
         def read() -> api.CSIListResponse:
             plugin = cache(self._plugin)
             found, token = page(matching(), lambda each: "\0".join(each.volume.key), request)
-            # the context and the parameters need the capability to read
+            # the right to list volumes does not include reading their context and parameters
             volumes = (
                 each._replace(volume=replace(each.volume, context={}, parameters={})) for each in found
             )
@@ -264,11 +268,18 @@ class CSIEndpoints:
 
     @handles(api.NODE_CSI_VOLUME)
     async def for_node(self, request: api.NodeCSIRequest, call: Call) -> api.NodeCSIResponse:
-        """A volume with its secrets, for a node that has an attachment or a call of it. Raises: NotFound."""
+        """A volume with its secrets, for a node that has it attached or must make a controller call for it.
+
+        Raises: NotFound.
+        """
         node = authenticate(self._context.state, request.node_id, request.secret_id)
-        volume, rows, assigned = self._context.state.volumes.csi.records(_key(request)) or (None, {}, None)
-        own = assigned if assigned is not None and assigned.node_id == node.id else None
-        if volume is None or (own is None and node.id not in rows):
+        volume, attachments, pending_call = self._context.state.volumes.csi.records(_key(request)) or (
+            None,
+            {},
+            None,
+        )
+        own_call = pending_call if pending_call is not None and pending_call.node_id == node.id else None
+        if volume is None or (own_call is None and node.id not in attachments):
             raise NotFound(f"this node has no volume {request.id[:130]!r}")
         secrets = CSISecrets()
         if volume.secret is not None:
@@ -278,9 +289,9 @@ class CSIEndpoints:
             index=self._context.state.index,
             volume=replace(volume, secret=None),
             secrets=secrets,
-            attachment=rows.get(node.id),
-            call=own,
-            target=rows.get(own.target_node_id) if own is not None else None,
+            attachment=attachments.get(node.id),
+            call=own_call,
+            target=attachments.get(own_call.target_node_id) if own_call is not None else None,
         )
 
     @handles(api.NODE_CSI_REPORT)

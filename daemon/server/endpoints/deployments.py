@@ -132,7 +132,8 @@ class DeploymentEndpoints(Endpoints):
     async def pause(self, request: api.DeploymentPauseRequest, call: Call) -> api.DeploymentUpdateResponse:
         """Pause a deployment, or resume it."""
         row: Deployment = call.target
-        if row.active and request.pause == (row.status == DeploymentStatus.PAUSED):
+        is_paused = row.status == DeploymentStatus.PAUSED
+        if row.active and request.pause == is_paused:
             raise Conflict(f"deployment {row.id} is already {row.status}", deployment_id=row.id)
         if request.pause:
             status = DeploymentStatus.PAUSED

@@ -41,7 +41,7 @@ class DiskEndpoints:
             raise NotFound("the allocation or its node was garbage collected")
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise NotFound(f"its node {node.name} is {node.status}")
-        # the node that has the data answers this server, and not the node that asks
+        # ask in this server's name: one node has no right to read the data of another
         server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         read = ReadDiskRequest(id=previous.id, start=request.start)
         page: DiskPage = await self._to_node.forward(read, Call(ALLOC_READ_DISK, server, target=previous))

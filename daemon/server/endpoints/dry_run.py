@@ -39,10 +39,10 @@ class DryRunner:
         if is_parent(job):
             launch = fresh(job, f"{job.id}/launch-{self._context.ids.new()[:8]}", job.submit_time_ns)
             job = msgspec.structs.replace(launch, periodic=None, parameterized_job=None)
-        before = state.job(job.namespace, job.id)
-        future = _registered(job, before, state.index + 1)
+        stored = state.job(job.namespace, job.id)
+        planned = _as_registered(job, stored, state.index + 1)
         evaluation = msgspec.structs.replace(
-            self._context.evaluation(future, Trigger.JOB_REGISTER),
+            self._context.evaluation(planned, Trigger.JOB_REGISTER),
             annotate_plan=True,
         )
         item = eval_input(
@@ -52,45 +52,40 @@ class DryRunner:
             seed=self._context.ids.seed(),
             attempt=1,
             failed_on=self._leader().quarantine.failed_on,
-            planned=future,
+            planned=planned,
         )
         old_jobs = item.old_jobs
-        if before is not None and before is not future:
-            old_jobs += (before,)
-        attempt = await self._leader().evaluation.dry_run(
-            limited(
-                msgspec.structs.replace(
-                    item,
-                    job=without_repeats(state, future),
-                    old_jobs=old_jobs,
-                    allocs=tuple(resubmitted(future, each) for each in item.allocs),
-                    deployment=_submitted(item.deployment, before, future),
-                )
-            )
+        if stored is not None and stored is not planned:
+            old_jobs += (stored,)
+        item = msgspec.structs.replace(
+            item,
+            job=without_repeats(state, planned),
+            old_jobs=old_jobs,
+            allocs=tuple(resubmitted(planned, each) for each in item.allocs),
+            deployment=_deployment_after_submission(item.deployment, stored, planned),
         )
+        attempt = await self._leader().evaluation.dry_run(limited(item))
         failed = attempt.evaluation.failed_tg_allocs
-        return attempt, explained(self._context.state, future, failed)
+        return attempt, explained(self._context.state, planned, failed)
 
 
-def _submitted(latest: Deployment | None, before: Job | None, future: Job) -> Deployment | None:
-    """The latest deployment, as it would be after the job was submitted again."""
-    if (
-        latest is None
-        or before is not future
-        or latest.job_version != future.version
-        or not is_to_retry(latest)
-    ):
+def _deployment_after_submission(
+    latest: Deployment | None, stored: Job | None, planned: Job
+) -> Deployment | None:
+    """The latest deployment, marked as retried if submitting the unchanged job would retry it."""
+    is_changed = planned is not stored
+    if latest is None or is_changed or latest.job_version != planned.version or not is_to_retry(latest):
         return latest
     return msgspec.structs.replace(latest, retried=True)
 
 
-def _registered(job: Job, before: Job | None, index: int) -> Job:
+def _as_registered(job: Job, stored: Job | None, index: int) -> Job:
     """The job as it would be stored at that index. An equal spec makes no new version."""
-    if before is None:
+    if stored is None:
         return msgspec.structs.replace(job, job_modify_index=index, create_index=index)
-    job = as_launched(before, job)
-    if same_spec(before, job):
-        return before
+    job = as_launched(stored, job)
+    if same_spec(stored, job):
+        return stored
     return msgspec.structs.replace(
-        job, version=before.version + 1, job_modify_index=index, create_index=before.create_index
+        job, version=stored.version + 1, job_modify_index=index, create_index=stored.create_index
     )

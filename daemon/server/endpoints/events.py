@@ -46,19 +46,19 @@ class EventEndpoints:
         context = self._context
         reader = _Reader(self._context, request, call)
         reader.authorize()
-        done = await self._begin(request, reader)
+        sent_index = await self._begin(request, reader)
         while True:
             seen = context.index_signal.value
-            if done < self._kept_after():
-                done = await self._skip(reader, done)
-            for changes in self._buffer.since(done):
+            if sent_index < self._kept_after():
+                sent_index = await self._skip_to_present(reader, sent_index)
+            for changes in self._buffer.since(sent_index):
                 await reader.send_entry(changes)
-                done = changes.index
-            done = max(done, seen)
+                sent_index = changes.index
+            sent_index = max(sent_index, seen)
             await context.index_signal.wait_past(seen, reader.heartbeat_in_s())
             reader.authorize()
             if reader.heartbeat_in_s() <= 0:
-                await reader.send(done)
+                await reader.send(sent_index)
 
     def _kept_after(self) -> int:
         return self._buffer.complete_after(self._context.state.index)
@@ -66,28 +66,33 @@ class EventEndpoints:
     async def _begin(self, request: api.SubscribeRequest, reader: _Reader) -> int:
         """Send the first frame. Returns the index after which the reader's events begin."""
         if reader.is_proxy:
-            return await self._skip(reader, request.index - 1 if request.is_resumed else -1)
+            # with -1, a new proxy always begins with SERVICES_CHANGED
+            sent_index = request.index - 1 if request.is_resumed else -1
+            return await self._skip_to_present(reader, sent_index)
         if request.is_resumed:
-            done = request.index - 1
+            sent_index = request.index - 1
         elif request.index:
             # an index that the cluster has not reached yet does not keep new events from the reader
             asked = min(request.index - 1, self._context.state.index)
-            done = max(asked, self._kept_after())
+            sent_index = max(asked, self._kept_after())
         else:
-            done = max(self._buffer.before_last(RECENT_ENTRIES), self._kept_after())
-        await reader.send(done)
-        return done
+            sent_index = max(self._buffer.before_last(RECENT_ENTRIES), self._kept_after())
+        await reader.send(sent_index)
+        return sent_index
 
-    async def _skip(self, reader: _Reader, done: int) -> int:
-        """Go on with the next change. Raises: Conflict, unless the reader follows only services."""
+    async def _skip_to_present(self, reader: _Reader, sent_index: int) -> int:
+        """Skip the events after `sent_index`, and send SERVICES_CHANGED if services were among them.
+
+        Returns the current index. Raises: Conflict, unless the reader follows only services.
+        """
         if not reader.wants_only_services:
             raise Conflict(
-                f"the events after index {done} are no longer kept: read the state, then subscribe again"
+                f"the events after index {sent_index} are no longer kept: read the state, then subscribe again"
             )
         state = self._context.state
         index = state.index
         services_index = max(state.table_index("services"), state.restored_index)
-        if services_index > done:
+        if services_index > sent_index:
             await reader.send(index, api.SERVICES_CHANGED, index=max(services_index, 1))
         else:
             await reader.send(index)
@@ -116,14 +121,17 @@ class _Reader:
     def heartbeat_in_s(self) -> float:
         return self._sent_s + HEARTBEAT_S - self._context.clock.mono_s()
 
-    async def send(self, done: int, *events: api.Event, index: int = 0) -> None:
-        """`done`: the reader then has all events up to this index."""
-        await self._call.stream.send(encode(api.EventBatch(index=index, events=events, next_index=done + 1)))
+    async def send(self, sent_index: int, *events: api.Event, index: int = 0) -> None:
+        """Send one frame, with events of the log entry `index`. The reader then has all up to `sent_index`."""
+        await self._call.stream.send(
+            encode(api.EventBatch(index=index, events=events, next_index=sent_index + 1))
+        )
         self._sent_s = self._context.clock.mono_s()
         # a reader that catches up must not delay the server's other work
         await asyncio.sleep(0)
 
     async def send_entry(self, changes: Changes) -> None:
+        """Send the events of one log entry. Only its last frame marks the entry as complete."""
         events: list[api.Event] = []
         size = 0
         for event in self._events(changes):
@@ -137,7 +145,7 @@ class _Reader:
             await self.send(changes.index, *events, index=changes.index)
 
     def _events(self, changes: Changes) -> Iterator[api.Event]:
-        is_elsewhere = False
+        has_event_in_other_namespace = False
         for name, topic in TOPICS.items():
             if not self._topics.has(name):
                 continue
@@ -147,7 +155,7 @@ class _Reader:
                 if not self._may_see(topic.capability, found):
                     continue
                 if found.namespace and self._namespace not in ("*", found.namespace):
-                    is_elsewhere = True
+                    has_event_in_other_namespace = True
                     continue
                 yield api.Event(
                     topic=name,
@@ -160,14 +168,14 @@ class _Reader:
                         shown(readable(found.make(), self._call.rights), self._context.state.calendar)
                     ),
                 )
-        if is_elsewhere and self.is_proxy:
+        if has_event_in_other_namespace and self.is_proxy:
             # a proxy may watch without a namespace, and then read the services of any
             yield api.SERVICES_CHANGED
 
     def _may_see(self, capability: str, found: Found) -> bool:
         rights = self._call.rights
         if capability == "self:read":
-            # as in the list of namespaces
+            # an event about a namespace is visible to callers with any right in that namespace
             return rights.has_any(found.key)
         if capability == "list-variables":
             return rights.has_variable(capability, found.namespace, found.key, found.make().jobs)

@@ -82,7 +82,7 @@ class HeartbeatEndpoints:
         return self._answer(changes.index, node, status, must_report)
 
     def _check_pool(self, node: Node, before: Node | None) -> None:
-        """Raises PermissionDenied, unless the node's key allows the pool that it asks for."""
+        """Raises PermissionDenied, if the node was removed, or its key does not allow the pool that it asks for."""
         state = self._context.state
         if why := state.scopes.removal_refusal(node.id):
             raise PermissionDenied(why, is_removed=True)
@@ -90,13 +90,14 @@ class HeartbeatEndpoints:
             raise PermissionDenied(why)
         if before is None or not state.scopes.node_refusal(node.id, before.node_pool):
             return
-        # otherwise it would get the jobs and secrets of these allocations as a member of the other pool
-        left = state.scopes.node_pool(before.node_pool)
+        # The node's key does not allow its former pool. By changing pools, the node must not get the jobs and
+        # secrets of the allocations that it still has from there.
+        former = state.scopes.node_pool(before.node_pool)
         has_work = any(runs_on(each, node.id) for each in state.allocs_by_node(node.id))
-        if left is not None and left.require_join_key and has_work:
+        if former is not None and former.require_join_key and has_work:
             raise PermissionDenied(
-                f"node {node.id} still has allocations of node pool {left.name!r}, whose join key it lacks; drain it "
-                "with that key, or stop its tasks and give it an empty data_dir, so that it joins as a new node"
+                f"node {node.id} still has allocations of node pool {former.name!r}, whose join key it lacks; drain "
+                "it with that key, or stop its tasks and give it an empty data_dir, so that it joins as a new node"
             )
 
     def _record_heartbeat(self, node_id: str, request: api.Write, caller: Caller) -> None:
@@ -165,7 +166,7 @@ class HeartbeatEndpoints:
             return _REGISTER_AGAIN
         authenticate(self._context.state, request.node_id, request.secret_id)
         if request.status in (STARTING, STOPPING):
-            await self._restarts(node, is_stopping=request.status == STOPPING)
+            await self._note_agent_restart(node, is_stopping=request.status == STOPPING)
             return _REGISTER_AGAIN
         self._record_heartbeat(node.id, request, call.caller)
         # only a registration ends a restart: this heartbeat may be a late one of the agent that has stopped
@@ -174,9 +175,9 @@ class HeartbeatEndpoints:
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)
-        return self._answer(self._context.state.index, node, status, node.is_absent)
+        return self._answer(self._context.state.index, node, status, report_all=node.is_absent)
 
-    async def _restarts(self, node: Node, *, is_stopping: bool) -> None:
+    async def _note_agent_restart(self, node: Node, *, is_stopping: bool) -> None:
         """The node's agent is stopping or starting. That keeps a node alive, but does not bring a lost one back."""
         nodes = self._leader().nodes
         clock = self._context.clock

@@ -49,7 +49,7 @@ class IngressEndpoints:
 
     @handles(api.ROUTE_LIST)
     async def list(self, request: api.RouteListRequest, call: Call) -> api.RouteListResponse:
-        """List the routes with their status. That of the web UI is only for operators."""
+        """List the routes with their status. Only operators see the web UI's route, which has no job."""
         check_namespace(self._context.state, request, call)
         status = self._status()
         is_listed = listed(request, call)
@@ -83,7 +83,7 @@ class IngressEndpoints:
                 raise Conflict(
                     "only an operator can replace a certificate, and only one from ACME or the cluster"
                 )
-            # one from another issuer is due at once
+            # clearing the issuer forces a renewal, because a certificate from a different issuer is due at once
             return await self._propose(
                 CertificatesUpdate(time_ns=0, issued=(replace(row, issuer="", attempts=Attempts()),))
             )

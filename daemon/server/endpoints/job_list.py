@@ -39,7 +39,7 @@ from daemon.server.queries import (
 from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
-_JOINT = " "
+_SEPARATOR = " "
 #: number of jobs whose list entries are kept. At most half of the entries are of deleted jobs.
 SHOWN_MAX = 20_000
 #: a list also has the counts and the health of each job.
@@ -54,7 +54,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, Entry, msgspec.Raw]] = {}
+        self._stub_cache: dict[JobKey, tuple[Job, JobSummary, Entry, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -78,12 +78,12 @@ class JobListEndpoints:
 
         async def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
-            matching = self._found(request, call)
+            matching = self._matching(request, call)
             if pool:
                 matching = ((key, job, summary) for key, job, summary in matching if job.node_pool == pool)
             rows = list(islice(matching, size))
             following = next(matching, None)
-            token = _JOINT.join(following[0]) if following else ""
+            token = _SEPARATOR.join(following[0]) if following else ""
             index = max(map(state.table_index, _TOPICS))
             found: dict[str, Any]
             if request.whole:
@@ -94,13 +94,13 @@ class JobListEndpoints:
 
         return await blocking_in_turns(self._context, request, read, *_TOPICS)
 
-    def _found(self, request: api.JobListRequest, call: Call) -> Iterator[_Row]:
+    def _matching(self, request: api.JobListRequest, call: Call) -> Iterator[_Row]:
         """The jobs asked for, in order, from the page's token on."""
         state = self._context.state
         parent = request.parent
         prefix = f"{parent}/" if parent and not request.prefix else request.prefix
-        token_namespace, joint, token_id = request.next_token.partition(_JOINT)
-        resume_at = (token_namespace, token_id) if joint else ("", "")
+        token_namespace, separator, token_id = request.next_token.partition(_SEPARATOR)
+        resume_at = (token_namespace, token_id) if separator else ("", "")
         asked = state.scopes.namespaces() if request.namespace == "*" else [namespace_of(request.namespace)]
         for namespace in asked:
             if not call.rights.has("list-jobs", namespace):
@@ -114,15 +114,15 @@ class JobListEndpoints:
                     yield row
 
     async def _stubs(self, rows: Sequence[_Row]) -> tuple[msgspec.Raw, ...]:
-        """A kept stub is used if nothing that it was made from has changed since."""
+        """The encoded list entries. A cached one is used while its job, summary and health are unchanged."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
-            self._shown.clear()
+            self._stub_cache.clear()
         now_ns = self._context.health.refresh()
         time_slice = TimeSlice(self._context.clock.mono_s)
         stubs = []
         for key, job, summary in rows:
-            if (known := self._shown.get(key)) is not None:
+            if (known := self._stub_cache.get(key)) is not None:
                 known_job, known_summary, health, stub = known
                 if known_job is job and known_summary is summary and now_ns < health.expires_ns:
                     stubs.append(stub)
@@ -134,11 +134,11 @@ class JobListEndpoints:
     def _encode_stub(self, key: JobKey, job: Job, summary: JobSummary) -> msgspec.Raw:
         health = self._context.health.entry(job)
         stub = msgspec.Raw(encode(self._new_stub(job, summary, health.assessment)))
-        # that of a parent also has the counts of its children
+        # a parent's stub is not cached, because the counts of its children change independently
         if not is_parent(job):
-            if len(self._shown) >= min(SHOWN_MAX, 2 * self._context.state.job_count):
-                self._shown.clear()
-            self._shown[key] = job, summary, health, stub
+            if len(self._stub_cache) >= min(SHOWN_MAX, 2 * self._context.state.job_count):
+                self._stub_cache.clear()
+            self._stub_cache[key] = job, summary, health, stub
         return stub
 
     async def _whole_jobs(self, rows: Sequence[_Row], call: Call) -> tuple[msgspec.Raw, ...]:

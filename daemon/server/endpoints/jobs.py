@@ -108,6 +108,7 @@ class JobEndpoints:
             return job, None, admitted.warnings
         keeps_counts = request.preserve_counts or request.uncounted or job.has_targets
         if keeps_counts and self._context.state.feature_level >= JobSource.newer["written_counts"]:
+            # the stored counts may differ from those in the job file, so the source records the latter
             assert admitted.written is not None
             source = source.recounted(admitted.written, job)
         if len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
@@ -151,9 +152,9 @@ class JobEndpoints:
         try:
             attempt, explanations = await self._dry_runner.run(job)
             failed = attempt.evaluation.failed_tg_allocs
-            # a launch is no change, if the job is launched like this already
-            is_known = is_parent(job) and before is not None and same_spec(before, job)
-            annotations = {} if is_known else attempt.plan.annotations
+            # the dry run of a parent job plans one launch; do not show that as a change if the job is the same
+            is_unchanged_parent = is_parent(job) and before is not None and same_spec(before, job)
+            annotations = {} if is_unchanged_parent else attempt.plan.annotations
             diff = annotate(await comparing, before, job, annotations) if comparing is not None else None
         finally:
             if comparing is not None:
@@ -217,7 +218,7 @@ class JobEndpoints:
         return (await self._context.propose(command)).index
 
     async def _await_purge(self, key: tuple[str, str], limit_s: float) -> None:
-        """Callers expect the job to be gone after the response, and most tasks end within moments."""
+        """Wait up to `limit_s` for a purge to finish, because callers expect the job to be gone afterwards."""
         context = self._context
         until_s = context.clock.mono_s() + limit_s
         while key in context.state.table("purges") and (left_s := until_s - context.clock.mono_s()) > 0:

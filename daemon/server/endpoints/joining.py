@@ -60,7 +60,7 @@ class JoinEndpoints:
             raise InvalidInput(f"a token for {request.role}s has 1 to {limit} uses")
         self._require_pool(request.node_pool)
         keys = tuple(map(bytes.fromhex, self._keyring.servers()))
-        # neither an operator's key nor open access may lead to the cluster key
+        # a join token can yield the cluster key, so an operator's key or an open HTTP API is not enough
         if call.bearer:
             is_trusted = call.bearer.kind == "token"
         else:
@@ -113,7 +113,7 @@ class JoinEndpoints:
     @handles(api.JOIN_CHECK)
     async def check(self, request: api.JoinCheckRequest, call: Call) -> api.JoinOffer:
         """Describe the cluster to a machine with a valid token."""
-        token = self._valid(request)
+        token = self._valid_token(request)
         state = self._context.state
         config = self._config
         if WILDCARD in config.inherited and not request.knows_private_ports:
@@ -157,15 +157,9 @@ class JoinEndpoints:
     async def redeem(self, request: api.JoinRedeemRequest, call: Call) -> api.JoinRedeemResponse:
         """Count a use, and return the machine's key file."""
         context = self._context
-        token = self._valid(request)
+        token = self._valid_token(request)
         if token.role == "node":
-            if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", request.node_id):
-                raise InvalidInput("the id of a node must be a UUID in lower case")
-            if why := context.state.scopes.removal_refusal(request.node_id):
-                raise Conflict(why)
-            # otherwise a token could take over a node without a key, such as that of a server
-            with suppress(NotFound):
-                check_secret(context.state, request.node_id, request.node_secret)
+            self._check_node_id(request)
             keys = [key_text(Kind.SERVER, bytes.fromhex(each)) for each in self._keyring.servers()]
         else:
             keys = [key_text(Kind.CLUSTER, each) for each in self._keyring.secrets().keys]
@@ -186,7 +180,17 @@ class JoinEndpoints:
         )
         return api.JoinRedeemResponse(index=changes.index, key_file="\n".join([*keys, ""]), keyrings=keyrings)
 
-    def _valid(self, request: api.JoinCheckRequest | api.JoinRedeemRequest) -> JoinToken:
+    def _check_node_id(self, request: api.JoinRedeemRequest) -> None:
+        """Refuse an id that is malformed, was removed, or belongs to a registered node with another secret."""
+        if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", request.node_id):
+            raise InvalidInput("the id of a node must be a UUID in lower case")
+        if why := self._context.state.scopes.removal_refusal(request.node_id):
+            raise Conflict(why)
+        # otherwise a token could take over a node without a key, such as that of a server
+        with suppress(NotFound):
+            check_secret(self._context.state, request.node_id, request.node_secret)
+
+    def _valid_token(self, request: api.JoinCheckRequest | api.JoinRedeemRequest) -> JoinToken:
         """Raises: PermissionDenied, NotFound."""
         state = self._context.state
         token: JoinToken | None = state.table(_TABLE).get(request.id)

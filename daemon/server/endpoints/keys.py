@@ -32,7 +32,7 @@ class KeyEndpoints:
 
     @handles(api.KEY_ENROL)
     async def enrol(self, request: api.KeyEnrolRequest, call: Call) -> api.Empty:
-        """Enrol a node's key, if the node has proved a join key. A known key only follows a change of the pool."""
+        """Enrol a node's key, if the node has proved a join key. A known key is rewritten only if its pool changes."""
         state = self._context.state
         node_id = require(request.node_id, "a node id")
         known = state.keys.get(request.key)
@@ -61,7 +61,8 @@ class KeyEndpoints:
             name=checked_name(request.name),
         )
         node = state.node(node_id)
-        # a server's own node has no key, and one that a stranger enrols for it would lock it out
+        # A live node may have no key yet, like a server's own node. A stranger must not lock it out by enrolling
+        # a key for it that its pool refuses.
         if known is None and node is not None and not node.lost:
             refusal = state.scopes.key_refusal(key, node.node_pool)
             if refusal:
@@ -79,7 +80,7 @@ class KeyEndpoints:
         """Enrol the key of another operator."""
         servers = self._keyring.servers()
         name = checked_name(require(request.name, "a name"))
-        done = await self._enrol(replace(_operators(request, name), creators=self._context.creators(call)))
+        done = await self._enrol(replace(_operator_key(request, name), creators=self._context.creators(call)))
         return api.KeyAddResponse(index=done.index, servers=servers)
 
     async def _enrol(self, key: EnrolledKey) -> api.Empty:
@@ -126,7 +127,7 @@ class KeyEndpoints:
         return found[0]
 
 
-def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
+def _operator_key(request: api.KeyAddRequest, name: str) -> EnrolledKey:
     return EnrolledKey(
         id=checked_key(request.key),
         role=KeyRole.OPERATOR,

@@ -47,6 +47,7 @@ class LogArchiveEndpoints:
         state = self._context.state
         times = list(owner.nodes.items())
         if (recovery := state.table("job_logs").get(AFTER_SNAPSHOT)) is not None:
+            # after a restore, any node may have logs of allocations that the snapshot does not know
             times += [(node.id, recovery.modify_time_ns) for node in state.nodes()]
         job_ids = [request.job_id]
         if state.children(owner.namespace, request.job_id) is not None:

@@ -47,14 +47,14 @@ class LoginEndpoints:
     async def login(self, request: api.LoginRequest, call: Call) -> api.TokenResponse:
         """A token for a JWT. Raises: PermissionDenied, with the reason."""
         method = self._methods.find(request.auth_method_name)
-        async with self._attempt(method, "JWT") as (providers, _):
+        async with self._login_slot(method, "JWT") as (providers, _):
             return await self._token(method, await providers.claims(request.login_token, method.config))
 
     @handles(api.OIDC_AUTH_URL)
     async def auth_url(self, request: api.AuthUrlRequest, call: Call) -> api.AuthUrlResponse:
         """The first step of an OIDC login."""
         method = self._methods.find(request.auth_method_name)
-        async with self._attempt(method, "OIDC") as (_, oidc):
+        async with self._login_slot(method, "OIDC") as (_, oidc):
             url = await oidc.auth_url(method.config, request)
         return api.AuthUrlResponse(index=method.modify_index, auth_url=url)
 
@@ -62,11 +62,14 @@ class LoginEndpoints:
     async def complete(self, request: api.CompleteAuthRequest, call: Call) -> api.TokenResponse:
         """The second step. Raises: PermissionDenied, with the reason."""
         method = self._methods.find(request.auth_method_name)
-        async with self._attempt(method, "OIDC") as (_, oidc):
+        async with self._login_slot(method, "OIDC") as (_, oidc):
             return await self._token(method, await oidc.claims(self._methods.open(method).config, request))
 
     @asynccontextmanager
-    async def _attempt(self, method: SealedAuthMethod, type_: str) -> AsyncIterator[tuple[Providers, Oidc]]:
+    async def _login_slot(
+        self, method: SealedAuthMethod, type_: str
+    ) -> AsyncIterator[tuple[Providers, Oidc]]:
+        """Check the method's type, and count a login against its limit. Yields the clients for identity providers."""
         if method.type != type_:
             raise InvalidInput(f"the auth method {method.name!r} has the type {method.type}, not {type_}")
         if self._running[method.name] >= AT_ONCE:

@@ -144,7 +144,7 @@ class NodeEndpoints:
             evaluations = evals.for_system_jobs(self._context, node)
         staying = marked_but_not_moved(self._context.state, node) if drain is None else ()
         if staying:
-            # stops the replacements that were started first
+            # the drain is cancelled: these evaluations stop the replacements that it has already started
             evaluations = evals.for_node(self._context, node)
         changes = await self._context.propose(
             NodeDrain(
@@ -214,6 +214,7 @@ class NodeEndpoints:
             wait_s = min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S or WAIT_MAX_S)
             await self._watch.wait_past(request.node_id, request.min_query_index, wait_s)
         self._check_present(request.node_id)
+        # send only the changes if the node's journal has any, and otherwise the complete list
         changed = self._watch.changed(request.node_id, request.changed_after)
         allocs = changed or self._context.state.node_alloc_versions(request.node_id)
         if request.changed_after and not changed and len(allocs) >= JOURNAL_FROM:
@@ -231,7 +232,10 @@ class NodeEndpoints:
         )
 
     def _check_present(self, node_id: str) -> None:
-        """An absent node must not hear of stops that its return would take back. Raises: Unavailable."""
+        """Raises Unavailable for an absent node whose allocations were stopped only because of its absence.
+
+        Its next heartbeat revives them, so the node must not learn of the stops before that.
+        """
         state = self._context.state
         node = state.node(node_id)
         if node is not None and node.is_absent and lost_with(node, state.allocs_by_node(node_id)):
@@ -278,19 +282,19 @@ class NodeEndpoints:
         """Task states and health of the node's allocations. Refused while the node counts as down."""
         state = self._context.state
         if any(update.alloc_modify_index > state.index for update in request.updates):
-            # the node has its work from a quicker server, and does not repeat a report that was accepted
+            # the node knows a newer state than this server: catch up, or its report would be dropped for good
             await self._context.read_barrier()
         node = authenticate(self._context.state, request.node_id, request.secret_id)
         if node.is_absent:
             status = node.status if node.lost else "restarting"
             raise InvalidInput(f"node {node.id} is {status} for the servers; send a heartbeat first")
+        return await self._store_reports(request, node)
+
+    async def _store_reports(self, request: api.NodeUpdateAllocRequest, node: Node) -> api.Empty:
+        """Propose the reports that are about the node's own allocations and contain something new."""
+        state = self._context.state
         stored = state.allocs_by_id([update.id for update in request.updates])
-        # a report without services is of a group that has none, also if an in-place update has just removed them
-        services = {
-            alloc.id: _owned(request.services.get(alloc.id, ()), alloc, node, state.feature_level)
-            for alloc in stored
-            if alloc is not None and (alloc.id in request.services or alloc.id in state.services.rows)
-        }
+        services = self._reported_services(request, stored, node)
         updates = []
         statuses = []
         for reported, alloc in zip(request.updates, stored, strict=True):
@@ -314,8 +318,24 @@ class NodeEndpoints:
         )
         return api.Empty(index=changes.index)
 
+    def _reported_services(
+        self, request: api.NodeUpdateAllocRequest, allocs: Iterable[Allocation | None], node: Node
+    ) -> dict[str, tuple[ServiceInstance, ...]]:
+        """The service instances to store, by allocation id."""
+        state = self._context.state
+        services = {}
+        for alloc in allocs:
+            if alloc is None:
+                continue
+            if alloc.id in request.services:
+                services[alloc.id] = _with_owner(request.services[alloc.id], alloc, node, state.feature_level)
+            elif alloc.id in state.services.rows:
+                # the node no longer reports the stored instances, as after an in-place update: remove them
+                services[alloc.id] = ()
+        return services
 
-def _owned(
+
+def _with_owner(
     instances: tuple[ServiceInstance, ...], alloc: Allocation, node: Node, level: int
 ) -> tuple[ServiceInstance, ...]:
     """The instances with their owner as the servers know it, whatever the node says."""

@@ -65,7 +65,7 @@ class RegionEndpoints:
         await self._dispatcher.call(request.method, request.body, asking, stream=call.stream)
 
     def _admit(self, request: api.RegionRequest, caller: Caller) -> Caller:
-        """As `_caller`. The dispatcher never sees a request that is refused here, so the audit log is told."""
+        """Call `_caller`, and record a refusal in the audit log, because the dispatcher never sees such a request."""
         try:
             return self._caller(request, caller)
         except PermissionDenied as error:

@@ -92,6 +92,7 @@ class ResourceEndpoints(ABC):
         return max(1, self._context.state.table_index(self.resource.topic))
 
     def _found(self, row: Any, key: str, **details: Any) -> Any:
+        """Return `row`, the result of looking up `key`. Raises: NotFound, if it is None."""
         if row is None:
             noun = self.resource.noun
             command = self.resource.command

@@ -66,6 +66,7 @@ class RestartEndpoints(Endpoints):
         )
 
     async def _await_batch(self, restart: Restart) -> api.JobRestartResponse:
+        """Poll until a member of the current batch is no longer pending, or the wait is over."""
         until_s = self._context.clock.mono_s() + _WAIT_S
         status = restart.batch_status()
         while len(status.pending) == len(restart.progress.batch) and self._context.clock.mono_s() < until_s:
@@ -79,6 +80,7 @@ class RestartEndpoints(Endpoints):
         )
 
     async def _begin_batch(self, restart: Restart) -> api.JobRestartResponse:
+        """Restart as many of the remaining allocations as the batch size and the disruption budgets allow."""
         grants = self._leader().grants
         batch = restart.next_batch(grants.restart_budget)
         progress = replace(restart.progress, remaining=batch.remaining)
@@ -96,7 +98,10 @@ class RestartEndpoints(Endpoints):
         return replace(self._answer(progress), begun=begun)
 
     async def _await_budget(self, restart: Restart, groups: list[str]) -> str:
-        """Pause, so that the client may call again at once. Returns what it waits for."""
+        """Record that these groups wait for their disruption budgets, and return the first one's reason.
+
+        Sleeps briefly, because the client calls again as soon as it has the response.
+        """
         reasons = []
         for group in groups:
             self._leader().waits.note(restart.job.key, group, Disruption.RESTART, restart.now_ns)
@@ -121,7 +126,7 @@ class RestartEndpoints(Endpoints):
             order = api.AllocRestartRequest(id=alloc.id, task=request.task, all_tasks=request.all_tasks)
             try:
                 async with calls:
-                    # the caller has the capability of this operation, too
+                    # ask in this server's name: whoever may restart the job may also restart its allocations
                     await self._to_node.forward(
                         order, Call(api.ALLOC_RESTART, Caller(Role.LOCAL), target=alloc)
                     )

@@ -47,7 +47,7 @@ class RolloutEndpoints:
         row: Rollout | None = self._context.state.table("rollouts").get((namespace_of(namespace), job_id))
         return row
 
-    async def _in(self, region: str, operation: Operation[Any, A], request: Any, call: Call) -> A:
+    async def _call_in_region(self, region: str, operation: Operation[Any, A], request: Any, call: Call) -> A:
         """Make a request in another region, or in this one, as the caller. Errors name the region."""
         write_id = request.write_id if operation is api.ROLLOUT_STAGE else None
         request = replace(request, region=region, write_id=write_id)
@@ -55,7 +55,8 @@ class RolloutEndpoints:
             if region != self._context.region:
                 return await self._regions().call_as(call, region, operation, request)
             handler: Any = self.stage if operation is api.ROLLOUT_STAGE else self.unblock_here
-            # in a task of its own, so that this entry does not take the identity of the client's write
+            # The first log entry that an asyncio task proposes gets the client's write id, which marks the whole
+            # request as done. This entry is only one part of the request, so it needs a separate task.
             answer: A = await asyncio.ensure_future(handler(request, call))
             return answer
         except EncampError as error:
@@ -83,7 +84,7 @@ class RolloutEndpoints:
         # without a rollout id, the regions only check the job
         warnings: list[str] = []
         for name in names:
-            checked = await self._in(name, api.ROLLOUT_STAGE, stage, call)
+            checked = await self._call_in_region(name, api.ROLLOUT_STAGE, stage, call)
             warnings += checked.warnings
         # a retry of the submission has the same ids, so it completes the first attempt and repeats nothing
         write = request.write_id or WriteId(writer=self._context.ids.new(), number=1)
@@ -94,7 +95,7 @@ class RolloutEndpoints:
         )
         # the first region may start at once, so it is the last to get the job
         for name in reversed(names):
-            await self._in(name, api.ROLLOUT_STAGE, stage, call)
+            await self._call_in_region(name, api.ROLLOUT_STAGE, stage, call)
         return api.JobRegisterResponse(
             index=self._context.state.index,
             warnings=tuple(dict.fromkeys(warnings)),
@@ -137,10 +138,11 @@ class RolloutEndpoints:
             regions += row.multiregion.names
         for name in reversed(dict.fromkeys(regions)):
             if name != self._context.region:
-                await self._in(name, api.JOB_DEREGISTER, replace(request, global_=False), call)
+                await self._call_in_region(name, api.JOB_DEREGISTER, replace(request, global_=False), call)
         # the rollout may have changed during those calls
         row = self._row(request.namespace, request.id)
         if job is None and row is not None and row.is_open:
+            # a separate task, so that this log entry does not use up the write id of the client's request
             await asyncio.ensure_future(
                 advance(self._context, row, Step(Phase.FAILED, "the job was stopped"))
             )
@@ -162,14 +164,14 @@ class RolloutEndpoints:
             command = DeploymentStatusUpdate(time_ns=self._context.clock.now_ns(), change=change)
             index = (await self._context.propose(command)).index
             return api.DeploymentUpdateResponse(index=index, deployment_modify_index=index)
-        wish = api.RolloutUnblockRequest(
+        unblock_request = api.RolloutUnblockRequest(
             namespace=row.namespace, job_id=row.job_id, rollout_id=row.id, token=request.token
         )
-        # this region first: it is often another that does not answer
+        # begin with this region, so that an unreachable one does not delay it
         failures = []
         for name in sorted(row.multiregion.names, key=lambda name: name != self._context.region):
             try:
-                await self._in(name, api.ROLLOUT_UNBLOCK, wish, call)
+                await self._call_in_region(name, api.ROLLOUT_UNBLOCK, unblock_request, call)
             except EncampError as error:
                 failures.append(error)
         if failures:

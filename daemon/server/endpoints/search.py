@@ -67,7 +67,7 @@ class _Sources:
             rows = map(state.alloc, state.resolve_prefix("allocs", prefix))
             return (_Object(row.id) for row in rows if row is not None and row.namespace in spaces)
         newest = state.allocs_newest(None, lambda namespace, job_id: namespace in spaces)
-        # making an allocation costs much more than comparing its name, so `_best` adds the namespace
+        # the scope lacks the namespace: loading an allocation is costly, so `_best` adds it for the matches only
         return (_Object(each.id, each.name, (each.id,)) for each in newest)
 
     def evals(self, prefix: str) -> Iterator[_Object]:
@@ -173,18 +173,8 @@ class SearchEndpoints(Endpoints):
                 matches[name] = ids[:PREFIX_MATCHES_MAX]
                 truncations[name] = len(ids) > PREFIX_MATCHES_MAX
                 continue
-            rows = list(islice(context.read(sources, ""), SEARCHED_MAX + 1))
-            found = {name: [(row.name, row.scope) for row in rows[:SEARCHED_MAX] if text in row.name.lower()]}
-            if name == "jobs":
-                for job in islice(sources.whole_jobs("", "read-job"), SEARCHED_MAX):
-                    for kind, word, scope in _names_in(job):
-                        if text in word.lower():
-                            found.setdefault(kind, []).append((word, scope))
-                found = {kind: each for kind, each in found.items() if each}
-            matches |= {kind: _best(sources.state, kind, each, text) for kind, each in found.items()}
-            truncations[name] = len(rows) > SEARCHED_MAX or any(
-                len(each) > FUZZY_MATCHES_MAX for each in found.values()
-            )
+            best, truncations[name] = _with_text(name, sources, text)
+            matches |= best
         return self._answer(contexts, matches, truncations)
 
     def _answer(
@@ -219,9 +209,27 @@ def _contexts(request: api.PrefixSearchRequest, call: Call) -> dict[str, _Contex
 
 
 def _with_prefix(context: _Context, sources: _Sources, prefix: str) -> list[api.Match]:
-    """One more than fits into an answer, if there are so many."""
+    """The ids with this prefix, up to one more than the limit, so that the caller can detect truncation."""
     ids = (each.id for each in context.read(sources, prefix) if each.id.startswith(prefix))
     return [api.Match(id=each) for each in sorted(islice(ids, PREFIX_MATCHES_MAX + 1))]
+
+
+def _with_text(context_name: str, sources: _Sources, text: str) -> tuple[dict[str, list[api.Match]], bool]:
+    """The best names of a context that contain the text, by kind, and whether the result is truncated.
+
+    A context is one kind, except for "jobs", which also searches groups, tasks and the other parts of jobs.
+    """
+    rows = list(islice(_CONTEXTS[context_name].read(sources, ""), SEARCHED_MAX + 1))
+    found = {context_name: [(row.name, row.scope) for row in rows[:SEARCHED_MAX] if text in row.name.lower()]}
+    if context_name == "jobs":
+        for job in islice(sources.whole_jobs("", "read-job"), SEARCHED_MAX):
+            for kind, name, scope in _names_in(job):
+                if text in name.lower():
+                    found.setdefault(kind, []).append((name, scope))
+        found = {kind: names for kind, names in found.items() if names}
+    best = {kind: _best(sources.state, kind, names, text) for kind, names in found.items()}
+    has_more_matches = any(len(names) > FUZZY_MATCHES_MAX for names in found.values())
+    return best, len(rows) > SEARCHED_MAX or has_more_matches
 
 
 def _best(state: State, kind: str, found: list[tuple[str, tuple[str, ...]]], text: str) -> list[api.Match]:
@@ -233,6 +241,7 @@ def _best(state: State, kind: str, found: list[tuple[str, tuple[str, ...]]], tex
 
     best = nsmallest(FUZZY_MATCHES_MAX, found, key=rank)
     if kind == "allocs":
+        # so far the scope of an allocation is only its id: put its namespace in front
         best = [(name, (alloc.namespace, *scope)) for name, scope in best if (alloc := state.alloc(*scope))]
     return [api.Match(id=name, scope=scope) for name, scope in best]
 

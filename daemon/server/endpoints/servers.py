@@ -128,7 +128,10 @@ class ServerEndpoints:
         return api.PeerResponse(index=self._context.state.index, server=server)
 
     async def require_quorum_without(self, server_id: str) -> None:
-        """Waits for new heartbeats, because a server that has just died still counts as alive. Raises: Conflict."""
+        """Raises Conflict, if the other servers would have no quorum without this one.
+
+        Waits for new heartbeats first, because a server that has just died still counts as alive.
+        """
         await asyncio.sleep(2 * _FRESH_S)
         servers = []
         for member in self.seen():
@@ -162,8 +165,7 @@ class ServerEndpoints:
     def _find(self, named: str, *, is_leaving: bool = False) -> ServerHealth:
         """The server with that id, name, or beginning of an id.
 
-        A new server may have the name of a lost one. `is_leaving` chooses the one that is not alive, else the other is
-        meant.
+        If a lost server and a live one both match, the lost one is chosen if `is_leaving`, otherwise the live one.
         Raises: NotFound; InvalidInput, when several are meant.
         """
         servers = self.seen()

@@ -24,7 +24,7 @@ class ServiceEndpoints(Endpoints):
         state = self._context.state
         is_listed = listed(request, call)
         if call.caller.role is not Role.HTTP:
-            # programs such as Traefik get an empty list there
+            # over HTTP an unknown namespace is no error: programs such as Traefik expect an empty list
             check_namespace(state, request, call)
 
         def read() -> api.ServiceListResponse:

@@ -77,14 +77,14 @@ class SnapshotEndpoints:
             if not size:
                 raise InvalidInput("no snapshot was sent")
             self._check_keys()
-            deleted = self._context.state.deleted_since_backup()
+            deleted_tokens = self._context.state.deleted_since_backup()
             await self._without_services(lambda: self._end(restore_id, request))
         except BaseException:
             self._give_up(restore_id)
             raise
         index = self._context.state.index
         log.warning("a restored snapshot has replaced the state at index %d", index)
-        await call.stream.send(encode(self._result(deleted)))
+        await call.stream.send(encode(self._result(deleted_tokens)))
 
     async def _end(self, restore_id: str, request: api.SnapshotRestoreRequest) -> None:
         context = self._context
@@ -94,19 +94,20 @@ class SnapshotEndpoints:
             is_complete=True,
             is_rehearsal=request.is_rehearsal,
             rehearsed_jobs=tuple((namespace_of(request.namespace), job_id) for job_id in request.jobs),
-            # older servers always revive them
+            # older servers lack this field, and always revive the tokens that were deleted since the backup
             revives_tokens=request.revives_tokens and context.state.feature_level >= PAUSES_SINCE,
         )
         await context.propose(command)
 
-    def _result(self, deleted: dict[str, str]) -> api.SnapshotRestored:
+    def _result(self, deleted_tokens: dict[str, str]) -> api.SnapshotRestored:
+        """The summary of a restore. `deleted_tokens`: the names, by id, of those deleted since the backup."""
         state = self._context.state
         writer = self._context.state.volumes.writer
         targets = {each.name for each in state.table("backup_targets").values()} - writer.took_over_ns.keys()
         return api.SnapshotRestored(
             index=state.index,
-            dropped_tokens=tuple(name for id_, name in deleted.items() if id_ not in state.acl.tokens),
-            revived_tokens=tuple(name for id_, name in deleted.items() if id_ in state.acl.tokens),
+            dropped_tokens=tuple(name for id_, name in deleted_tokens.items() if id_ not in state.acl.tokens),
+            revived_tokens=tuple(name for id_, name in deleted_tokens.items() if id_ in state.acl.tokens),
             inherited_targets=tuple(sorted(targets)) if writer.predecessors else (),
         )
 

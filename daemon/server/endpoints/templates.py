@@ -8,7 +8,7 @@ a variable only for an allocation that it runs.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -137,6 +137,7 @@ class TemplateEndpoints:
             await self._context.waiters.wait(topics, left)
 
     def _newer(self, request: SourcesRequest) -> list[Found]:
+        """The values of the wanted sources that are newer than what the node has, up to the size limit."""
         found: list[Found] = []
         size = 0
         for at, want in enumerate(request.wants):
@@ -182,7 +183,7 @@ class TemplateEndpoints:
                 return Found(
                     at=at,
                     index=index,
-                    instances=tuple(self._readable(instances, node_id)),
+                    instances=tuple(self._compatible(instances, node_id)),
                     suspects=tuple(suspects),
                 )
             case SourceKind.SERVICES:
@@ -191,7 +192,7 @@ class TemplateEndpoints:
                     at=at, index=index, tags={name: self._tags(want.namespace, name) for name in names}
                 )
             case SourceKind.MEMBERS:
-                # with ACLs, submitting a job does not give the right to list nodes, unless an operator serves the list
+                # with ACLs, a template may list the members only on a node that serves Consul's HTTP API anyway
                 node = state.node(node_id)
                 if self._context.has_acls and (node is None or NAMESPACES_ATTRIBUTE not in node.attributes):
                     return Found(at=at, index=index, is_refused=True)
@@ -201,13 +202,19 @@ class TemplateEndpoints:
                 sealed = [one] if one is not None else []
             case SourceKind.VARIABLES:
                 sealed = state.variables.below(want.name, want.namespace)
-        alloc = state.alloc(want.alloc_id)
+        return self._found_variables(sealed, want, node_id, at=at, index=index)
+
+    def _found_variables(
+        self, sealed: Sequence[SealedVariable], want: Want, node_id: str, *, at: int, index: int
+    ) -> Found:
+        """Decrypt the variables that the task may read. A refusal is reported only if it asked for a single one."""
+        alloc = self._context.state.alloc(want.alloc_id)
         readable = []
         if alloc is not None:
             readable = [each for each in sealed if self._may_read(alloc, node_id, want.task, each)]
         # a task must not learn which variables exist in another namespace
-        is_own = alloc is None or alloc.namespace == want.namespace
-        is_refused = want.kind == SourceKind.VARIABLE and len(readable) < len(sealed) and is_own
+        is_own_namespace = alloc is None or alloc.namespace == want.namespace
+        is_refused = want.kind == SourceKind.VARIABLE and len(readable) < len(sealed) and is_own_namespace
         shared_with: tuple[str, ...] = ()
         if is_refused and alloc is not None and runs_on(alloc, node_id):
             shared_with = sealed[0].jobs
@@ -219,8 +226,8 @@ class TemplateEndpoints:
             shared_with=shared_with,
         )
 
-    def _readable(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
-        """An agent before level 3 cannot decode the status `warning`."""
+    def _compatible(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
+        """The instances, with `warning` changed to `passing` for an agent below level 3, which cannot decode it."""
         node = self._context.state.node(node_id)
         if node is None or node.attributes.get(ATTRIBUTE, "1") not in ("1", "2"):
             return instances
@@ -239,12 +246,12 @@ class TemplateEndpoints:
             return False
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may
-        own = job.parent_id if job is not None and job.parent_id else alloc.job_id
-        workload = Workload(namespace=alloc.namespace, job_id=own, group=alloc.task_group, task=task)
+        job_id = job.parent_id if job is not None and job.parent_id else alloc.job_id
+        workload = Workload(namespace=alloc.namespace, job_id=job_id, group=alloc.task_group, task=task)
         rights = self._acl.of_task(workload)
         if rights.has_variable("read-variables", *variable.key, variable.jobs):
             return True
-        # the block of the version that runs counts, not that of the newest
+        # a `vault` block may grant access too; use the job version that the allocation runs, not the newest
         running = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = running.group(alloc.task_group) if running is not None else None
         shared_with = shared_by_vault(self._context.state, workload, group, variable.path) if group else ()

@@ -48,7 +48,9 @@ class UsageEndpoints:
         job = call.target
         since, until, now = self._times(request.period or DAY_S, request.until)
         window = Window.of(max(since, history.began(state, job, request.alloc)), until, now)
-        asked = replace(_about(job, window), group=request.group, task=request.task, alloc=request.alloc)
+        asked = replace(
+            _job_request(job, window), group=request.group, task=request.task, alloc=request.alloc
+        )
         failures = history.failures_of(state, job, request.alloc)
         marks = [
             *history.deployment_marks(state, job),
@@ -104,7 +106,7 @@ class UsageEndpoints:
         """The sum over the ingress nodes. Raises: InvalidInput."""
         state = self._context.state
         routes = self._leader().routes
-        since, until, now = self._times(request.period or DAY_S, 0)
+        since, until, now = self._times(request.period or DAY_S)
         ui = state.routes.settings.ui
         is_ui = ui is not None and ui.id == request.route and call.rights.has("operator:read")
         namespace = "" if is_ui else namespace_of(request.namespace)
@@ -115,7 +117,7 @@ class UsageEndpoints:
         asked = api.ReadUsageRequest(id="", namespace=namespace, job_id=route_series(request.route))
         nodes = [each.id for each, _ in routes.nodes() if routes.is_approved(each)]
         found, missing = await self._gather(nodes, replace(asked, **window._asdict()), call)
-        # a young route gets a finer chart, unless that would wait for a node again
+        # if the data begins late, ask again at a finer resolution, unless a missing node would delay that too
         if found.tasks and not missing:
             finer = Window.of(found.tasks[0].first, until, now)
             if finer.step < window.step:
@@ -124,20 +126,11 @@ class UsageEndpoints:
         buckets = found.tasks[0].buckets if found.tasks else {}
         points = []
         for time, bucket in sorted(buckets.items()):
-            if time <= hidden_until:
-                continue
-            each = Requests(*bucket[: len(Requests._fields)])
-            seconds = max(3, min(window.step, now - time))
-            points.append(
-                RoutePoint(
-                    time=time,
-                    count=each.total,
-                    requests=each.total / seconds,
-                    errors=each.errors / seconds,
-                    latency=each.duration_us / max(1, each.timed) / 1000,
-                    latency_peak=each.slowest_us / 1000,
-                )
-            )
+            if time > hidden_until:
+                requests = Requests(*bucket[: len(Requests._fields)])
+                # the newest bucket covers only the time until now
+                seconds = max(3, min(window.step, now - time))
+                points.append(_route_point(time, requests, seconds))
         return RouteUsageResponse(
             index=state.index, **window._asdict(), points=tuple(points), missing=missing
         )
@@ -147,10 +140,12 @@ class UsageEndpoints:
         """A size for each task of the job's latest version. Raises: InvalidInput."""
         state = self._context.state
         job = call.target
-        since, until, _ = self._times(request.period or HISTORY_S, 0)
+        since, until, _ = self._times(request.period or HISTORY_S)
         since = max(since, history.began(state, job))
         # later buckets count too, in case a node's clock is ahead
-        asked = replace(_about(job, Window(since - MINUTE_S, until + DAY_S, HISTORY_S)), for_sizing=True)
+        asked = replace(
+            _job_request(job, Window(since - MINUTE_S, until + DAY_S, HISTORY_S)), for_sizing=True
+        )
         failures = [each for each in history.failures_of(state, job) if each.last_ns >= since * NS_PER_S]
         running = {name: each.running for name, each in state.summary(*job.key).summary.items()}
         found, missing = await self._gather(history.nodes_of(state, job, since), asked, call)
@@ -169,8 +164,8 @@ class UsageEndpoints:
             index=state.index, namespace=job.namespace, job_id=job.id, tasks=tuple(tasks), missing=missing
         )
 
-    def _times(self, period: int, until: int) -> tuple[int, int, int]:
-        """The beginning and the end of a period, and the present."""
+    def _times(self, period: int, until: int = 0) -> tuple[int, int, int]:
+        """The beginning and the end of a period, and the present, in Unix seconds. With `until` 0, it ends now."""
         if period < 0 or until < 0:
             raise InvalidInput("a period or a time cannot be negative")
         now = self._context.clock.wall_ns() // NS_PER_S
@@ -201,10 +196,11 @@ class UsageEndpoints:
         """The merged responses, and the nodes whose part is missing."""
         latest = api.ReadUsageResponse(since=asked.since, until=asked.until, step=asked.step)
         tasks: dict[tuple[str, str], api.TaskHistory] = {}
+        # each node counts as timed out until its response replaces this entry
         problems = dict.fromkeys(node_ids, "it did not respond in time")
-        waiting = iter(node_ids)
+        waiting = iter(node_ids)  # shared by the concurrent workers
 
-        async def work() -> None:
+        async def ask_waiting_nodes() -> None:
             nonlocal latest
             for node_id in waiting:
                 try:
@@ -225,7 +221,7 @@ class UsageEndpoints:
         with suppress(TimeoutError):
             async with Scope("usage") as scope, asyncio.timeout(_ALL_S):
                 for _ in node_ids[:_AT_ONCE]:
-                    scope.spawn(work(), "ask")
+                    scope.spawn(ask_waiting_nodes(), "ask")
                 await scope.drain()
         missing = tuple(self._missing(id_, problem) for id_, problem in problems.items() if problem)
         return replace(latest, tasks=tuple(tasks[key] for key in sorted(tasks))), missing
@@ -238,7 +234,7 @@ class UsageEndpoints:
         node = self._context.state.node(node_id)
         if node is None or node.is_absent:
             raise Unavailable(f"it is {node.status}" if node else "it has left the cluster")
-        # the node responds to this server, and not to the caller
+        # ask in this server's name, because this server has already authorized the caller
         server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
         async with asyncio.timeout(_NODE_S):
             part: api.ReadUsageResponse = await self._to_node.forward(
@@ -247,7 +243,7 @@ class UsageEndpoints:
         return part
 
 
-def _about(job: Job, window: Window) -> api.ReadUsageRequest:
+def _job_request(job: Job, window: Window) -> api.ReadUsageRequest:
     return api.ReadUsageRequest(
         id="",
         namespace=job.namespace,
@@ -255,4 +251,16 @@ def _about(job: Job, window: Window) -> api.ReadUsageRequest:
         launch_id=job.id if job.parent_id else "",
         created=job.create_index,
         **window._asdict(),
+    )
+
+
+def _route_point(time: int, requests: Requests, seconds: int) -> RoutePoint:
+    """The rates per second, and the latencies in milliseconds, of the requests counted during `seconds`."""
+    return RoutePoint(
+        time=time,
+        count=requests.total,
+        requests=requests.total / seconds,
+        errors=requests.errors / seconds,
+        latency=requests.duration_us / max(1, requests.timed) / 1000,
+        latency_peak=requests.slowest_us / 1000,
     )

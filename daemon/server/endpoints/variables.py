@@ -111,7 +111,8 @@ class VariableEndpoints:
 
     async def _ensure_key(self) -> None:
         if not self._context.state.variables.root_keys:
-            # in a task of its own: the identity of a write belongs to the entry with the variable
+            # The first log entry that an asyncio task proposes gets the client's write id. That must be the entry
+            # with the variable, so the key is created in a separate task.
             await asyncio.ensure_future(self._leader().key_rotation.ensure_key())
 
     def _written(self, request: api.Write, index: int) -> api.VariableWriteResponse:

@@ -102,12 +102,12 @@ class VolumeDataEndpoints:
         controller = self._leader().volumes
         volumes = backed_up_together(self._context.state, volume) if request.with_companions else [volume]
         volumes = [each for each in volumes if each.id == volume.id or each.name not in request.excluded]
-        rows = {each.name: self._named(each.namespace, each.name, call) for each in volumes}
-        backup = same_backup(rows, request.snapshot)
-        repositories = {
-            each.name: choose_snapshot(rows[each.name], each, backup.get(each.name, request.snapshot)).key
-            for each in volumes
-        }
+        candidates = {each.name: self._repositories_of(each.namespace, each.name, call) for each in volumes}
+        companion_snapshots = same_backup(candidates, request.snapshot)
+        repositories = {}
+        for each in volumes:
+            snapshot = companion_snapshots.get(each.name, request.snapshot)
+            repositories[each.name] = choose_snapshot(candidates[each.name], each, snapshot).key
         plan = controller.planner().restore(volumes, self._node(request.node_id), repositories, request)
         return Empty(index=await controller.begin(plan))
 
@@ -141,7 +141,7 @@ class VolumeDataEndpoints:
 
     @handles(api.VOLUME_CONFIRM)
     async def confirm(self, request: api.VolumeWrite, call: Call) -> Empty:
-        """Let the retention go on after a far smaller snapshot. Raises: NotFound, Conflict."""
+        """Confirm that a much smaller snapshot is right, so that old ones expire again. Raises: NotFound, Conflict."""
         volume = self._volume(request)
         row = stored_repository(self._context.state, volume)
         if row is None or not row.shrunk:
@@ -151,7 +151,7 @@ class VolumeDataEndpoints:
 
     @handles(api.VOLUME_CANCEL)
     async def cancel(self, request: api.VolumeWrite, call: Call) -> Empty:
-        """End an operation before its switch. Raises: NotFound, Conflict."""
+        """Cancel the move, restore or backup that is in progress. Raises: NotFound, Conflict."""
         volume = self._volume(request)
         if volume.operation is None or not volume.step:
             raise Conflict(f'volume "{volume.name}" has no move, restore or backup in progress')
@@ -161,7 +161,7 @@ class VolumeDataEndpoints:
 
     @handles(api.VOLUME_RELEASE)
     async def release(self, request: api.ReleaseRequest, call: Call) -> Empty:
-        """Remove a job's bindings to a volume, or to host paths. Raises: NotFound."""
+        """Remove a job's bindings to a volume; the name "" stands for its host paths. Raises: NotFound."""
         context = self._context
         namespace = namespace_of(request.namespace)
         bound_id = context.state.volumes.bound_id
@@ -205,7 +205,7 @@ class VolumeDataEndpoints:
         rows = sorted(state.volumes.repositories.values(), key=lambda row: row.key)
         return rows if call.rights.has("cluster:manage", "") else list(filter(is_own, rows))
 
-    def _named(self, namespace: str, name: str, call: Call) -> list[BackupRepository]:
+    def _repositories_of(self, namespace: str, name: str, call: Call) -> list[BackupRepository]:
         return [
             each for each in self._visible(call) if (each.namespace, each.volume_name) == (namespace, name)
         ]
@@ -236,7 +236,7 @@ class VolumeDataEndpoints:
     @handles(api.BACKUP_PASSWORD)
     async def password(self, request: api.NameWrite, call: Call) -> api.PasswordResponse:
         """The passwords of a volume's repositories, even if the volume was deleted. Raises: NotFound."""
-        rows = self._named(namespace_of(request.namespace), request.name, call)
+        rows = self._repositories_of(namespace_of(request.namespace), request.name, call)
         if not rows:
             raise NotFound(
                 f"no volume with the name {request.name!r} has backups; `encamp volume backups` lists all"
@@ -260,7 +260,8 @@ class VolumeDataEndpoints:
         if why := state.volumes.in_use(volume):
             raise Conflict(f'volume "{volume.name}" {why}')
         if is_current(state, volume.node_id) and not volume.is_unfilled:
-            # the node ends this when the volume has files. In a task of its own: it is not the client's write
+            # Mark the volume as unfilled until its node reports that it has files. A separate task keeps this log
+            # entry from using up the write id of the client's request.
             await asyncio.ensure_future(self._put(replace(volume, is_unfilled=True)))
         space = state.scopes.namespace(volume.namespace)
         await self._ask_node(api.WRITE_ARCHIVE, volume, call, is_restricted=space is None or space.restricted)
@@ -300,8 +301,12 @@ class VolumeDataEndpoints:
         node = authenticate(state, request.node_id, request.secret_id)
         volume = state.volumes.get(request.namespace, request.name, request.source_node_id)
         move = volume.operation if volume is not None and volume.step else None
-        expected = (request.operation_id, MOVE, node.id)
-        is_moving_there = move is not None and (move.id, move.kind, move.target_node_id) == expected
+        is_moving_there = (
+            move is not None
+            and move.id == request.operation_id
+            and move.kind == MOVE
+            and move.target_node_id == node.id
+        )
         if volume is None or not is_moving_there:
             raise PermissionDenied(f'volume "{request.name}" is not moving to node {node.name}')
         found: api.FilePage = await self._ask_node(api.READ_FILES, volume, call, query=request.query)
@@ -309,7 +314,10 @@ class VolumeDataEndpoints:
 
     @handles(api.NODE_REPORT_UNLISTED)
     async def report_unlisted(self, request: api.UnlistedVolumeRequest, call: Call) -> Empty:
-        """List a volume again that a restored state lacks. Raises: InvalidInput, Unavailable."""
+        """Recreate the record of a node's volume that a restore of the state has lost.
+
+        Raises: InvalidInput, Unavailable.
+        """
         context = self._context
         state = self._context.state
         await context.read_barrier()

@@ -36,7 +36,8 @@ class VolumeStepEndpoints:
         await self._context.read_barrier()
         node = authenticate(self._context.state, request.node_id, request.secret_id)
         for each in self._context.state.volumes.in_operation(request.operation_id):
-            if (each.id, each.node_id, each.step_to_perform) == (request.volume_id, node.id, request.step):
+            is_reported_volume = each.id == request.volume_id and each.node_id == node.id
+            if is_reported_volume and each.step_to_perform == request.step:
                 return each
         raise NotFound(f"the step {request.step} of operation {request.operation_id} is over")
 
@@ -62,6 +63,7 @@ class VolumeStepEndpoints:
             return api.StepGrant(index=state.index, tasks=tasks)
         members = Members(state, record)
         if not record.operation.performer:
+            # an operation without a performer has only this one volume
             return api.StepGrant(index=state.index, access=access(members.repository(record)))
         if any(each.copy_of and each.state != READY for each in members.records):
             raise Unavailable("not all new directories have been created yet", retry_after_s=0.5)
@@ -99,7 +101,10 @@ class VolumeStepEndpoints:
         return Empty(index=await volumes.end_step(record, request.step, error, warning=warning))
 
     async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
-        """Store the results of a step in which one record has run restic for all. Returns the last entry's index."""
+        """Store the results of a step that has run restic for all volumes of an operation.
+
+        Returns the index of the last log entry.
+        """
         assert record.operation is not None
         members = Members(self._context.state, record)
         if report.step is Step.LIST and (why := members.vanished(report.listings)):

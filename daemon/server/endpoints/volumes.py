@@ -53,19 +53,7 @@ class VolumeEndpoints:
     async def put(self, request: api.VolumePutRequest, call: Call) -> Empty:
         """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
         state = self._context.state
-        wanted = replace(
-            request.volume,
-            namespace=namespace_of(request.namespace),
-            state_description="",
-            operation=None,
-            directory="",
-            copy_of="",
-            superseded_by="",
-            identity="",
-            mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
-            adoption=Adoption.NONE,
-            backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
-        )
+        wanted = self._requested_volume(request)
         if wanted.host_path or not wanted.plugin_id:
             call.require("host-volume-register", wanted.namespace)
         if problems := errors(check_volume(wanted)):
@@ -81,7 +69,7 @@ class VolumeEndpoints:
                 call.require(capability, wanted.namespace)
         stored = None if request.is_new else find_volume(state, wanted.namespace, wanted.id)
         if stored is not None and stored.directory:
-            # its file may still name the place from which it has moved
+            # the volume may have moved, so ignore the node and the pool that its specification file still names
             wanted = replace(wanted, node_id="", node_pool="")
         if wanted.node_id:
             wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
@@ -92,6 +80,22 @@ class VolumeEndpoints:
                 raise Conflict(f'volume "{stored.name}" cannot be changed: {why}')
             return await self._write(changed(stored, wanted))
         return await self._create(wanted, space, request)
+
+    def _requested_volume(self, request: api.VolumePutRequest) -> DynamicVolume:
+        """The request's volume, after resetting the fields that a client may not set."""
+        return replace(
+            request.volume,
+            namespace=namespace_of(request.namespace),
+            state_description="",
+            operation=None,
+            directory="",
+            copy_of="",
+            superseded_by="",
+            identity="",
+            mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
+            adoption=Adoption.NONE,
+            backup_tried_ns=self._context.clock.wall_ns() if request.volume.backup else 0,
+        )
 
     async def _create(self, wanted: DynamicVolume, space: Namespace, request: api.VolumePutRequest) -> Empty:
         """Choose a node for a new volume, and store it. Raises: InvalidInput, Conflict."""
@@ -109,6 +113,7 @@ class VolumeEndpoints:
                         "`x-encamp: {in_place: false}` gives this project a copy"
                     )
             if request.job_id and not wanted.node_id:
+                # use the node that has the job's host paths, if any; a binding to those names no volume
                 bindings = state.volumes.bindings(wanted.namespace, request.job_id)
                 host_path_nodes = (binding.node_id for binding in bindings if not binding.volume)
                 wanted = replace(wanted, node_id=next(host_path_nodes, ""))
@@ -135,7 +140,7 @@ class VolumeEndpoints:
     @handles(api.NODE_REPORT_VOLUME)
     async def report(self, request: api.VolumeReportRequest, call: Call) -> Empty:
         """Note what a node has done with one of its own volumes."""
-        # the node may know the volume from a quicker server
+        # catch up first: the node may have learned of the volume from a server with a newer state
         await self._context.read_barrier()
         state = self._context.state
         node = authenticate(state, request.node_id, request.secret_id)
@@ -317,28 +322,36 @@ class VolumeEndpoints:
         return f"its node cannot take backups: {too_old(node) or NO_RESTIC}"
 
     def _progress(self, operation_id: str, volume: DynamicVolume) -> Collection[tuple[int, int]]:
+        """(done bytes, total bytes) for each volume in the current step. Only the leader knows them."""
         with suppress(NotLeader):
             return self._leader().volumes.progress.get((operation_id, volume.step), {}).values()
         return ()
 
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
-        """The record for users: its `state` is its status, and reflects the problems of its node."""
+        """The record for users: `state` holds the more detailed `status`, or UNAVAILABLE if there is a problem."""
+        volume = self._with_path_problem(volume)
+        node_problem = out_of_reach(self._context.state, volume)
+        if not node_problem:
+            return replace(volume, state=volume.status)
+        keeps_status = volume.state == DELETING or bool(volume.copy_of)
+        return replace(
+            volume, state=volume.status if keeps_status else UNAVAILABLE, state_description=node_problem
+        )
+
+    def _with_path_problem(self, volume: DynamicVolume) -> DynamicVolume:
+        """Mark a ready volume as unavailable, if its node reports a problem with its path."""
+        if volume.state != READY:
+            # clients would take a description for the failure of the change that is in progress
+            return volume
         node = self._context.state.node(volume.node_id)
         problem = node.attributes.get(VOLUME_PROBLEM + volume.host_path) if node is not None else None
-        # in the other states, a description means that the node has failed to carry out a change
-        if problem and volume.state == READY:
-            volume = replace(volume, state=UNAVAILABLE, state_description=problem)
-        why = out_of_reach(self._context.state, volume)
-        if not why:
-            return replace(volume, state=volume.status)
-        if volume.state == DELETING or volume.copy_of:
-            return replace(volume, state=volume.status, state_description=why)
-        return replace(volume, state=UNAVAILABLE, state_description=why)
+        return replace(volume, state=UNAVAILABLE, state_description=problem) if problem else volume
 
 
 def _check_may_mount(space: Namespace, call: Call) -> None:
-    """Nodes accept a project's folder below Docker's `allowed_paths`, so it is only for callers who can mount those.
+    """Require that the caller may run Docker jobs in the namespace, to register a Compose project's folder.
 
+    Nodes accept such a folder anywhere below Docker's `allowed_paths`, which only Docker jobs can otherwise mount.
     Raises: PermissionDenied, InvalidInput.
     """
     call.require("register-job", space.name)

@@ -19,7 +19,7 @@ from daemon.state.state import State
 
 #: (namespace, job, task group); with a number, this is the name of an allocation.
 Group = tuple[str, str, str]
-_EVERYWHERE = (JobType.SYSTEM, JobType.SYSBATCH)
+_SYSTEM_TYPES = (JobType.SYSTEM, JobType.SYSBATCH)
 
 
 class _Slot:
@@ -42,9 +42,9 @@ class Handover:
     def __init__(self, state: State, wake: Callable[[str, int], None]) -> None:
         self._state = state
         self._wake = wake
-        #: names under which an allocation is ending: group -> number -> place.
-        self._places: dict[Group, dict[int, _Slot]] = {}
-        #: node -> its allocations that must wait.
+        #: names under which an allocation is ending: group -> number -> slot.
+        self._slots: dict[Group, dict[int, _Slot]] = {}
+        #: node -> its allocations that must wait, as an ordered set.
         self._held: dict[str, dict[str, None]] = {}
 
     def held(self, node_id: str) -> tuple[str, ...]:
@@ -54,60 +54,60 @@ class Handover:
     def observe(self, changes: Changes) -> None:
         """Note which allocations are ending, which have ended, and which were placed under a name in use."""
         if changes.reset:
-            self._places.clear()
+            self._slots.clear()
             self._held.clear()
             return
         fresh = []
         for before, after in changes.allocs:
             if after is not None and _is_ending(after):
-                self._ends(after)
+                self._note_ending(after)
             elif before is None and after is not None:
                 fresh.append(after)
-            elif before is not None and _group(before) in self._places:
-                self._ended(before, changes.index)
-        if self._places:
+            elif before is not None and _group(before) in self._slots:
+                self._free_name(before, changes.index)
+        if self._slots:
             for block in changes.blocks:
                 fresh += self._successors(block)
             for alloc in fresh:
-                self._placed(alloc)
+                self._hold_if_taken(alloc)
 
-    def _ends(self, alloc: Allocation) -> None:
+    def _note_ending(self, alloc: Allocation) -> None:
         """Note that an ending allocation still uses its name."""
         job = self._state.job(alloc.namespace, alloc.job_id)
-        if job is not None and job.type not in _EVERYWHERE:
-            places = self._places.setdefault(_group(alloc), {})
-            places.setdefault(alloc.index, _Slot()).ending[alloc.id] = alloc.node_id
+        if job is not None and job.type not in _SYSTEM_TYPES:
+            slots = self._slots.setdefault(_group(alloc), {})
+            slots.setdefault(alloc.index, _Slot()).ending[alloc.id] = alloc.node_id
 
     def _successors(self, block: AllocBlock) -> Iterator[Allocation]:
         """The allocations of a block whose names are still in use. No row is made for the others."""
-        places = self._places.get((block.namespace, block.job_id, block.task_group))
-        if places:
+        slots = self._slots.get((block.namespace, block.job_id, block.task_group))
+        if slots:
             numbers = array("I")
             numbers.frombytes(block.indexes)
-            yield from (block.row(row) for row, number in enumerate(numbers) if number in places)
+            yield from (block.row(row) for row, number in enumerate(numbers) if number in slots)
 
-    def _placed(self, alloc: Allocation) -> None:
+    def _hold_if_taken(self, alloc: Allocation) -> None:
         """Hold a new allocation, if its name is still in use on another node."""
-        place = self._places.get(_group(alloc), {}).get(alloc.index)
-        if place is not None and place.is_taken(alloc.node_id):
-            place.waiting[alloc.id] = alloc.node_id
-            self._held.setdefault(alloc.node_id, {})[alloc.id] = None
+        slot = self._slots.get(_group(alloc), {}).get(alloc.index)
+        if slot is not None and slot.is_taken(alloc.node_id):
+            slot.waiting[alloc.id] = alloc.node_id
+            self._held.setdefault(alloc.node_id, {})[alloc.id] = None  # an ordered set
 
-    def _ended(self, alloc: Allocation, index: int) -> None:
+    def _free_name(self, alloc: Allocation, index: int) -> None:
         """Free the name of an allocation that has ended, and wake the nodes whose allocations may start now."""
-        places = self._places[_group(alloc)]
-        place = places.get(alloc.index)
-        if place is None or place.ending.pop(alloc.id, None) is None:
+        slots = self._slots[_group(alloc)]
+        slot = slots.get(alloc.index)
+        if slot is None or slot.ending.pop(alloc.id, None) is None:
             return
-        for id_, node_id in list(place.waiting.items()):
-            if not place.is_taken(node_id):
-                del place.waiting[id_]
+        for id_, node_id in list(slot.waiting.items()):
+            if not slot.is_taken(node_id):
+                del slot.waiting[id_]
                 self._release(id_, node_id)
                 self._wake(node_id, index)
-        if not place.ending:
-            del places[alloc.index]
-        if not places:
-            del self._places[_group(alloc)]
+        if not slot.ending:
+            del slots[alloc.index]
+        if not slots:
+            del self._slots[_group(alloc)]
 
     def _release(self, alloc_id: str, node_id: str) -> None:
         held = self._held[node_id]

@@ -58,6 +58,7 @@ class NodeWatch:
                 if after is not None and after.alloc_modify_index == changes.index:
                     self._record(node_id, after.id, changes.index)
                 else:
+                    # a journal cannot express this change, such as a removal: the node gets a complete list
                     self._journals.pop(node_id, None)
 
     def _observe_block(self, block: AllocBlock, index: int) -> None:
@@ -83,7 +84,10 @@ class NodeWatch:
         self._journals[node_id] = _Journal(index, {})
 
     def changed(self, node_id: str, after: int) -> dict[str, int]:
-        """The node's allocations that have changed after an index. Empty also if they are not known."""
+        """The node's allocations that have changed after an index; empty if no journal reaches back that far.
+
+        Drops the earlier changes from the journal, because the node has them.
+        """
         journal = self._journals.get(node_id)
         if journal is None or after < journal.since_index:
             return {}

@@ -49,7 +49,7 @@ from daemon.state.write_table import Repeated
 #: reads of the service catalog. Programs send traffic by them, so a lagging server forwards even the stale ones.
 _CATALOG = frozenset((api.SERVICE_GET.name, api.SERVICE_LIST.name))
 #: the feature level from which on log entries can contain the identity of a write.
-_KNOWN_SINCE = Command.newer["write_id"]
+_WRITE_IDS_SINCE = Command.newer["write_id"]
 
 #: callers that cannot go to another server: commands, and the node in this process.
 _CANNOT_FAIL_OVER = (Role.LOCAL, Role.OPERATOR, Role.READER, Role.HTTP, Role.GUEST)
@@ -78,11 +78,11 @@ class LeaderRouter:
         self._ids = ids
         self._relay = relay
         self._heartbeats = heartbeats
-        self._verdict = verdict
+        self._why_leaderless = verdict
         self._random = random.Random()
         self.lagging = FollowerLag(log)
         #: calls to a leader that have no answer yet: their timeout, and the leader.
-        self._asked: dict[asyncio.Timeout, str] = {}
+        self._pending_calls: dict[asyncio.Timeout, str] = {}
 
     async def watch(self) -> None:
         """End calls to a leader that was replaced: if it is frozen or cut off, it never answers. Never returns."""
@@ -90,13 +90,13 @@ class LeaderRouter:
         loop = asyncio.get_running_loop()
         while True:
             seen = log.changed.value
-            for limit, leader in self._asked.items():
-                if limit.expired():
+            for timeout, leader in self._pending_calls.items():
+                if timeout.expired():
                     continue
                 if leader == log.leader:
-                    limit.reschedule(None)
-                elif limit.when() is None:
-                    limit.reschedule(loop.time() + REPLACED_S)
+                    timeout.reschedule(None)
+                elif timeout.when() is None:
+                    timeout.reschedule(loop.time() + REPLACED_S)
             await log.changed.wait_past(seen)
 
     async def route(self, request: Any, call: Call) -> bytes | None:
@@ -108,12 +108,12 @@ class LeaderRouter:
         caller = call.caller
         if operation.is_stream:
             return await self._route_stream(request, call)
-        if self._is_ours(operation, request, caller):
+        if self._answers_locally(operation, request, caller):
             return None
         until = asyncio.get_running_loop().time() + inner_s(call.timeout_s)
         if operation.kind is Kind.WRITE and not caller.is_from_server:
             # by this identity the cluster recognizes a copy that is sent later, by any server
-            request = replace(request, write_id=self._identity(request.write_id))
+            request = replace(request, write_id=self._write_id(request.write_id))
         try:
             return await self._by_the_leader(request, call, until)
         except NotLeader as error:
@@ -129,21 +129,25 @@ class LeaderRouter:
             return answer
 
     def _may_relay(self, operation: Operation[Any, Any]) -> bool:
-        """A removed server serves no commands, but its node is still a part of the cluster, with its volumes."""
-        if not self._verdict():
+        """Whether to ask the leader through another server.
+
+        A server that will never have a leader again relays nothing, with one exception: a removed server still relays
+        the requests of its own node, which remains a part of the cluster.
+        """
+        if not self._why_leaderless():
             return True
         return self._log.core.is_removed and isinstance(operation.needs, OwnNode | OwnKey)
 
     async def _route_stream(self, request: Any, call: Call) -> bytes | None:
+        """Forward a stream to the leader, and return b"" at its end; None when this server must serve it."""
         # only the leader can tell an index that the cluster has not reached from one that this server still lacks
         is_ahead = (
             call.operation is api.EVENT_SUBSCRIBE
             and not request.is_resumed
             and request.index - 1 > self._log.state.index
         )
-        if not is_ahead and (
-            call.operation.kind is Kind.LOCAL_READ or _may_be_stale(call.operation, request)
-        ):
+        may_be_local = call.operation.kind is Kind.LOCAL_READ or _may_be_stale(call.operation, request)
+        if may_be_local and not is_ahead:
             return None
         if self._log.is_leader:
             return await self._as_leader(call.operation, request)
@@ -153,7 +157,7 @@ class LeaderRouter:
         await call.forward(leader, request)
         return b""
 
-    def _is_ours(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> bool:
+    def _answers_locally(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> bool:
         """True when this server answers without the leader. Raises: Unavailable, for a node that should fail over."""
         if operation is api.KEY_ENROL:
             # a node whose key is enrolled already needs no leader
@@ -163,7 +167,7 @@ class LeaderRouter:
             return self._log.is_leader
         has_leader = self._log.is_leader or self._log.last_contact_s < LOST_S
         if self._log.full is not None and not self._log.leader:
-            # a server that could not be elected after its start has not applied the entries since its last snapshot
+            # a full disk keeps this server from being elected, so its state may lack the entries since its snapshot
             has_leader = False
         if has_leader and self.lagging.is_lagging and _must_be_current(operation):
             if caller.role is Role.NODE and not caller.is_forwarded:
@@ -172,7 +176,9 @@ class LeaderRouter:
         if has_leader and _must_be_current(operation) and not self._log.has_replayed:
             return False
         if operation.kind is Kind.LOCAL_READ:
-            return has_leader or (_starts_tasks(operation, request) and self._log.has_applied_committed)
+            return has_leader or (
+                _is_for_task_restart(operation, request) and self._log.has_applied_committed
+            )
         return _may_be_stale(operation, request)
 
     def answering(self, request: Any, call: Call) -> AbstractAsyncContextManager[None]:
@@ -181,26 +187,33 @@ class LeaderRouter:
         if not _must_be_current(operation):
             return nullcontext()
         is_own_node = operation.kind is Kind.LOCAL_READ and call.caller.role is Role.LOCAL
-        return self.lagging.local_read(needs_leader=is_own_node and not _starts_tasks(operation, request))
+        return self.lagging.local_read(
+            needs_leader=is_own_node and not _is_for_task_restart(operation, request)
+        )
 
-    def _identity(self, given: WriteId | None) -> WriteId:
+    def _write_id(self, given: WriteId | None) -> WriteId:
+        """The client's write id or a new one, with `since` set to the index at which a server first saw it."""
         found = given or WriteId(writer=self._ids.new(), number=1)
         return found if found.since else replace(found, since=max(self._log.state.index, 1))
 
     async def _by_the_leader(self, request: Any, call: Call, until: float) -> bytes | None:
-        """Like `route`. Raises: NotLeader, when there was no leader for too long."""
+        """The leader's answer, with retries during an election; None if this server leads and must run the handler.
+
+        Raises: NotLeader, when there was no leader for too long.
+        """
         operation = call.operation
         caller = call.caller
         loop = asyncio.get_running_loop()
-        patient_until = min(until, loop.time() + LEADER_WAIT_S)
+        retry_until = min(until, loop.time() + LEADER_WAIT_S)
         tries = 0
         while True:
             try:
                 if self._log.is_leader:
-                    if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
+                    has_started_services = await self._served_term.wait_past(self._log.term - 1, SILENT_S)
+                    if not has_started_services:
                         raise NotLeader("this server has just become the leader")
                     return await self._as_leader(operation, request)
-                # an older state may have a lower level than the cluster
+                # until the log is replayed, the feature level here may be too low: retry then, instead of refusing
                 if self._log.has_replayed:
                     check_level(self._log.state, request)
                 elif newest_level(request) > self._log.state.feature_level:
@@ -213,12 +226,15 @@ class LeaderRouter:
                 tries += 1
                 wait_s = backoff_s(tries, first_s=0.05, max_s=0.5, random_=self._random)
                 is_lost = self._log.last_contact_s > LOST_S
-                if caller.is_from_server or is_lost or loop.time() + wait_s > patient_until:
+                if caller.is_from_server or is_lost or loop.time() + wait_s > retry_until:
                     raise
                 await asyncio.sleep(wait_s)
 
     async def _as_leader(self, operation: Operation[Any, Any], request: Any) -> bytes | None:
-        """None: a handler must answer. A copy of a write gets the first answer, whatever has changed since."""
+        """Prepare for the handler, and return None. For a retry of an applied write, return its first answer instead.
+
+        A read waits for the read barrier. `serve_write` notes the write id for the handler's first log entry.
+        """
         state = self._log.state
         serve_write(None)
         if not operation.is_write:
@@ -226,7 +242,7 @@ class LeaderRouter:
         elif (
             operation.kind is Kind.WRITE
             and request.write_id is not None
-            and state.feature_level >= _KNOWN_SINCE
+            and state.feature_level >= _WRITE_IDS_SINCE
         ):
             fault = state.writes.fault(request.write_id)
             if fault is not None:
@@ -253,16 +269,17 @@ class LeaderRouter:
     async def _ask_leader(
         self, operation: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
     ) -> bytes:
+        """Call the leader once. A failure after which a retry is safe is raised as NotLeader."""
         if not self._log.leader or self._log.leader == self._log.server_id or caller.is_from_server:
             raise NotLeader("this server is not the leader and knows no leader", leader=self._log.leader)
         try:
-            return await self._answer(operation, body, timeout_s)
+            return await self._call_leader(operation, body, timeout_s)
         except (Unavailable, DeadlineExceeded) as error:
             is_unsent = error.details.get("unsent")
-            is_open = error.details.get("lost") or error.details.get("outcome") == "unknown"
+            is_outcome_unknown = error.details.get("lost") or error.details.get("outcome") == "unknown"
             is_silent = isinstance(error, DeadlineExceeded) and self._log.last_contact_s >= SILENT_S
-            has_id = self._log.state.feature_level >= _KNOWN_SINCE
-            if is_unsent or ((is_open or is_silent) and operation.may_retry(has_id=has_id)):
+            has_id = self._log.state.feature_level >= _WRITE_IDS_SINCE
+            if is_unsent or ((is_outcome_unknown or is_silent) and operation.may_retry(has_id=has_id)):
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
             if error.details.get("lost"):
                 raise Unavailable(
@@ -273,11 +290,12 @@ class LeaderRouter:
                 ) from error
             raise
 
-    async def _answer(self, operation: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes:
-        limit = asyncio.timeout(None)
+    async def _call_leader(self, operation: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes:
+        """Send the request. If the leader is replaced meanwhile, `watch` ends the call through its timeout."""
+        timeout = asyncio.timeout(None)
         try:
-            async with limit:
-                self._asked[limit] = self._log.leader
+            async with timeout:
+                self._pending_calls[timeout] = self._log.leader
                 connection = await self._leader()
                 if connection is None:
                     raise NotLeader("this server has just become the leader")
@@ -287,7 +305,7 @@ class LeaderRouter:
         except TimeoutError:
             raise Unavailable("contact with the leader was lost before it responded", lost=True) from None
         finally:
-            self._asked.pop(limit, None)
+            self._pending_calls.pop(timeout, None)
 
     def _note_node(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> None:
         """The leader has accepted the node's identity, so the node can be called back over its connection to us."""
@@ -299,8 +317,8 @@ class LeaderRouter:
         log = self._log
         if not log.cluster_id:
             return Unavailable("no leader: this server has not joined a cluster yet", retry_after_s=1)
-        if self._verdict():
-            return Unavailable(f"no leader: {self._verdict()}", no_leader=True)
+        if self._why_leaderless():
+            return Unavailable(f"no leader: {self._why_leaderless()}", no_leader=True)
         if log.full is not None:
             return Unavailable(
                 f"no leader: this server cannot take part in an election: {log.full}",
@@ -328,9 +346,11 @@ def _may_be_stale(operation: Operation[Any, Any], request: Any) -> bool:
     return operation.kind is Kind.READ and bool(request.allow_stale)
 
 
-def _starts_tasks(operation: Operation[Any, Any], request: Any) -> bool:
-    """Whether a node needs it to start its tasks again. A server without a leader responds, unless its state is older
-    than what the node has had."""
+def _is_for_task_restart(operation: Operation[Any, Any], request: Any) -> bool:
+    """Whether a node asks for the template data or tokens that it needs to start its tasks again.
+
+    Even a server without a leader may answer such a request.
+    """
     return operation.name in (api.NODE_SOURCES.name, api.NODE_TOKENS.name) and bool(request.allow_stale)
 
 

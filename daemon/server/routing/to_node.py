@@ -58,7 +58,7 @@ class NodeRouter:
         }
 
     async def forward(self, request: Any, call: Call) -> Any:
-        """The answer of the node that is the call's target, or that runs the allocation which is."""
+        """Pass a request to a node, and return its answer. The call's target is that node, or an allocation on it."""
         target = call.target
         node_id = target.id if isinstance(target, Node) else target.node_id
         if (node := self._state.node(node_id)) is None:

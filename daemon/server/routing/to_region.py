@@ -125,7 +125,7 @@ class RegionRouter:
             job = getattr(request, "job", None)
             asked = job.region if isinstance(job, Job) and job.region != DEFAULT else ""
         if not asked or asked == self.own or caller.is_from_server or caller.is_relayed:
-            # another server has decided already
+            # a request that another server has forwarded never changes its region again
             return ""
         known = self.others()
         if asked in known:
@@ -159,13 +159,13 @@ class RegionRouter:
         """Raises: what the other region raised; Unavailable, when none of its servers can answer."""
         operation = call.operation
         if operation.kind is Kind.WRITE and request.write_id is None:
-            # by this id that region recognizes the retry that a second server of it gets
+            # the id lets that region recognize a duplicate, if the write is retried on another of its servers
             request = replace(request, write_id=WriteId(writer=self._new_id(), number=1))
         has_token = bool(getattr(request, "token", ""))
-        # an HTTP request does not have the key of the node that has passed it on
+        # an HTTP caller must not get the rights of the key of the node that has passed its request on
         is_http = call.caller.role is Role.HTTP
         key = "" if is_http else call.caller.key
-        needs_judge = call.rights is NOBODY or (is_http and call.rights is MANAGER)
+        needs_remote_acl_check = call.rights is NOBODY or (is_http and call.rights is MANAGER)
         wrapped = api.RegionRequest(
             region=region,
             method=operation.name,
@@ -178,8 +178,8 @@ class RegionRouter:
         )
         failures = []
         for server in self._candidates(region):
-            if needs_judge and not key and server.record.feature_level < TokenPut.since:
-                # it would ignore the token, and give a request without a key all rights
+            if needs_remote_acl_check and not key and server.record.feature_level < TokenPut.since:
+                # such an old server would ignore the token, and give all rights to a request without a key
                 failures.append(f"{server.record.name}: it is too old for ACLs")
                 continue
             try:
@@ -199,16 +199,17 @@ class RegionRouter:
         raise self._unreachable(region, failures)
 
     def _candidates(self, region: str) -> list[MemberInfo]:
-        """The servers of a region that are there, the most promising first.
+        """The live servers of a region: first the last one used, then those that have a cluster and are not faulty.
 
-        Raises: Conflict, when two clusters have that name.
+        Raises: Conflict, in a rehearsal, or when two clusters have that name.
         """
         if self.is_rehearsal():
             raise Conflict(f"this cluster is a rehearsal, and does not contact region {region!r}")
         here = [each for each in self.servers() if each.region == region and each.is_here]
         clusters = {each.cluster_id: each.record for each in here if each.cluster_id}
         if len(clusters) > 1:
-            # gossip needs minutes to see that a cluster is gone, but an address belongs to one server only
+            # If two servers share an address, a new cluster has replaced one that gossip still lists for some
+            # minutes. Only the new server can answer at that address, so it is safe to use.
             addresses = Counter(each.record.rpc_address for each in here)
             if reused := [each for each in here if addresses[each.record.rpc_address] > 1]:
                 return reused
