@@ -273,11 +273,8 @@ class CSIEndpoints:
         Raises: NotFound.
         """
         node = authenticate(self._context.state, request.node_id, request.secret_id)
-        volume, attachments, pending_call = self._context.state.volumes.csi.records(_key(request)) or (
-            None,
-            {},
-            None,
-        )
+        records = self._context.state.volumes.csi.records(_key(request))
+        volume, attachments, pending_call = records or (None, {}, None)
         own_call = pending_call if pending_call is not None and pending_call.node_id == node.id else None
         if volume is None or (own_call is None and node.id not in attachments):
             raise NotFound(f"this node has no volume {request.id[:130]!r}")
