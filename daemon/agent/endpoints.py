@@ -89,12 +89,13 @@ async def _send_log(monitor: MonitorHandler, request: api.MonitorRequest, call: 
     if level is None:
         raise InvalidInput(f"unknown log level {request.log_level!r}: use one of {', '.join(LEVELS)}")
     formatter: logging.Formatter = JsonFormatter() if request.log_json else TextFormatter()
-    count = max(0, monitor.count - (RECENT_MAX if request.recent else 32))
+    backlog = RECENT_MAX if request.recent else 32
+    last_seen = max(0, monitor.count - backlog)
     if request.framed:
         await call.stream.send(b"")
     while True:
-        for number, record in monitor.since(count):
-            count = number
+        for number, record in monitor.since(last_seen):
+            last_seen = number
             if record.levelno >= level:
                 line = formatter.format(record).encode() + b"\n"
                 await call.stream.send(encode(api.FileFrame(data=line)) if request.framed else line)

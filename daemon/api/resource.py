@@ -86,10 +86,10 @@ def payload_field(message: type[msgspec.Struct]) -> str:
 
 
 def payload(message: msgspec.Struct) -> Any:
-    """The value of that field."""
+    """The value of the message's `payload_field`."""
     return getattr(message, payload_field(type(message)))
 
 
 def with_payload(message: type[msgspec.Struct], value: object) -> dict[str, Any]:
-    """The keyword argument that sets that field."""
+    """The keyword argument that sets the message's `payload_field`."""
     return {payload_field(message): value}

@@ -44,8 +44,10 @@ class _Labels:
             label = variable_name(rule.name, rule.path) if rule.kind == "variables" else rule.name
             by_label.setdefault(label, []).append((policy, rule))
         self.exact = {label: _merged(found) for label, found in by_label.items()}
+        # the pattern with the most characters besides `*` comes first
         patterns = sorted(
-            (each for each in by_label if "*" in each), key=lambda p: (p.count("*") - len(p), p)
+            (label for label in by_label if "*" in label),
+            key=lambda label: (label.count("*") - len(label), label),
         )
         self._patterns = [(pattern.split("*"), self.exact[pattern]) for pattern in patterns]
         self._matched: dict[str, Grant] = {}
@@ -77,7 +79,7 @@ def _granted_by(rule: Rule) -> Iterable[str]:
 
 
 def variable_name(namespace: str, path: str) -> str:
-    """What the capabilities of variables are asked for."""
+    """The name by which `Rights.has` and the rules identify a variable."""
     return f"{namespace}{_JOINT}{path}"
 
 
@@ -129,7 +131,11 @@ class Rights:
         return self._is_own(self.workload, capability, name, is_shared=True)
 
     def _is_own(self, own: Workload, capability: str, name: str, *, is_shared: bool = False) -> bool:
-        """Whether a task has a capability without a policy. Only a rule for exactly that path takes it away."""
+        """Whether a task has a capability without any policy.
+
+        A task may read the services of its namespace, and its own and shared variables. Only a `deny` rule
+        for the exact path of a variable overrides that.
+        """
         from daemon.model.variable import paths_of_job
 
         if capability not in _OF_OWN_VARIABLES:
@@ -143,8 +149,11 @@ class Rights:
     def grant(self, capability: str, name: str = "") -> Grant:
         """The rules that decide about a capability for this name."""
         kind = KIND_OF.get(capability, "")
-        if kind == "variables" and (around := self.grant("read-job", name.partition(_JOINT)[0])).is_denied:
-            return around
+        if kind == "variables":
+            # a rule that denies a namespace also denies its variables
+            namespace_grant = self.grant("read-job", name.partition(_JOINT)[0])
+            if namespace_grant.is_denied:
+                return namespace_grant
         rules = self._kinds.get(kind)
         return rules.match(name) if rules is not None else _NOTHING
 

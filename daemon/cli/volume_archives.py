@@ -41,12 +41,12 @@ def upload(session: Session, volume: str, pieces: Iterable[bytes], **where: str)
             raise InvalidInput(f"nothing was imported: the archive is damaged: {error}") from None
         except (Unavailable, PeerFault) as error:
             raise Unavailable(f"nothing was imported: {error.message}") from None
-        stream.send(b"")
+        stream.send(b"")  # marks the end of the archive
         if (warnings := stream.recv()) is None:
             raise Unavailable(
                 f"the node has not confirmed the import; `encamp volume export {volume}` shows what it has"
             )
-        stream.recv()
+        stream.recv()  # waits for the end of the stream
     for each in warnings.decode().splitlines():
         session.console.warn(clean(each))
     with suppress(PermissionDenied):

@@ -118,7 +118,10 @@ class Engine:
 
     @property
     def has_replayed(self) -> bool:
-        """Whether the state is as new as this server's start. Until then, it passes through the cluster's past."""
+        """Whether the state has caught up with the entries that existed when this server started.
+
+        Until then, the server is replaying old entries, and its state is outdated.
+        """
         core = self.core
         # a new leader knows the commit index only when an entry of its own term is committed
         if not self._has_replayed and core.leader and self.applier.term == core.term:
@@ -134,9 +137,10 @@ class Engine:
         self._scope.spawn(self._store_commits(), "commit index")
 
     async def _store_commits(self) -> None:
+        """Regularly store how far the log is committed, so that a restart knows that without a leader."""
         while self.fault is None:
             if self.is_alone:
-                # it needs no other server to learn what is committed
+                # a single server commits its whole log by itself after a restart
                 await self.changed.wait_past(self.changed.value)
                 continue
             await self.disk.note_committed(self.applier.state.log_index, self.applier.term)
@@ -312,7 +316,7 @@ class Engine:
             self._send(ready.messages_after_sync)
         if self.is_alone and self.core.role is not Role.LEADER:
             self.core.campaign()
-            # after a write has found the disk full, the core does not stand for a while
+            # after a write has found the disk full, the core refuses to campaign for a while
             needs_step = needs_step or self.core.role is not Role.FOLLOWER
         if needs_step:
             # without this condition, an idle server would schedule steps for ever
@@ -358,7 +362,10 @@ class Engine:
         self.kick()
 
     def _snapshot_if_due(self) -> None:
-        """Start a snapshot if one is due. Each tick checks it too, as a burst may end before a snapshot may start."""
+        """Start a snapshot if one is due, and all applied entries are on disk.
+
+        Each tick calls this too, because the writes may stop before the next snapshot is allowed.
+        """
         if self.core.persisted_index >= self.applier.state.log_index:
             self._snapshotter.maybe_start(self.applier.state, self.applier.term)
 
@@ -372,12 +379,13 @@ class Engine:
             and self._kept_bytes <= bytes_max + options.trim_bytes
         ):
             return
-        pinned = min(self.pins.values(), default=1 << 62)
+        # a server that is receiving a snapshot needs the entries after its pin; without pins, there is no limit
+        lowest_pin = min(self.pins.values(), default=1 << 62)
         count = 0
         last_index = 0
         for index, size in self._kept:
             is_within_limits = len(self._kept) - count <= entries_max and self._kept_bytes <= bytes_max
-            if index > pinned or is_within_limits:
+            if index > lowest_pin or is_within_limits:
                 break
             self._kept_bytes -= size
             last_index = index

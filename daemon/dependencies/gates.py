@@ -48,34 +48,34 @@ class Gates:
 
     def of(self, job: Job, group: TaskGroup) -> Gate | None:
         """The gate of a group; None if it may get new allocations. The gates of its dependencies are found first."""
-        # not recursive: a pipeline may have thousands of steps. A group that is met again on the path is part of a
-        # cycle, which simultaneous submissions or a revert can make, and ends the chain
-        path = [(job, group)]
+        # a depth-first search without recursion, because a pipeline may have thousands of steps. Each group
+        # is entered only once, because simultaneous submissions or a revert can create a cycle
+        stack = [(job, group)]
         entered = set()
-        while path:
-            top_job, top_group = path[-1]
+        while stack:
+            top_job, top_group = stack[-1]
             vertex = (top_job.id, top_group.name)
             if vertex in self._known:
-                path.pop()
+                stack.pop()
             elif vertex in entered:
-                path.pop()
+                stack.pop()
                 self._known[vertex] = self._gate(top_job, top_group)
             else:
                 entered.add(vertex)
                 for dependency in top_job.dependencies(top_group):
                     for other_job, other_group in targets(top_job, dependency, self._find):
                         if (other_job.id, other_group.name) not in entered:
-                            path.append((other_job, other_group))
+                            stack.append((other_job, other_group))
         return self._known[job.id, group.name]
 
     def _gate(self, job: Job, group: TaskGroup) -> Gate | None:
         """The worst of a group's unmet dependencies, with the earliest of their deadlines."""
-        allocs = [alloc for alloc in self._of_group(job, group) if alloc.job_version == job.version]
+        allocs = [alloc for alloc in self._allocs_of(job, group) if alloc.job_version == job.version]
         since_ns = max((job.submit_time_ns, *(alloc.create_time_ns for alloc in allocs)))
         if was_done_before(self._state, job, group):
             return None
         gates = [
-            self._timed(gate, dependency, since_ns)
+            self._with_timeout(gate, dependency, since_ns)
             for dependency in job.dependencies(group)
             for gate in self._unmet(job, dependency, has_begun=bool(allocs))
         ]
@@ -85,7 +85,7 @@ class Gates:
         deadline_ns = min((gate.deadline_ns for gate in gates if gate.deadline_ns), default=0)
         return worst._replace(deadline_ns=deadline_ns)
 
-    def _timed(self, gate: Gate, dependency: Dependency, since_ns: int) -> Gate:
+    def _with_timeout(self, gate: Gate, dependency: Dependency, since_ns: int) -> Gate:
         if not dependency.timeout_ns:
             return gate
         if self._now_ns < since_ns + dependency.timeout_ns:
@@ -94,18 +94,22 @@ class Gates:
         return gate._replace(chain=(first, *gate.chain[1:]), is_final=True, has_timed_out=True)
 
     def _unmet(self, job: Job, dependency: Dependency, *, has_begun: bool) -> Iterator[Gate]:
-        """A gate for each group that the dependency names and that does not meet its condition."""
+        """A gate for each group that the dependency names and that does not meet its condition.
+
+        `has_begun`: the dependent group already has allocations of the job's current version.
+        """
         awaited = list(targets(job, dependency, self._find))
         if not awaited:
             what = f'group "{dependency.group}" of job' if self._find(dependency.job) else "job"
             yield Gate((f'{what} "{dependency.job}" does not exist',))
-        # a job is up without its optional groups
+        # a dependency on a whole job ignores the groups with a count of 0, unless there are no others
         required = [(other, group) for other, group in awaited if group.count]
         if required and not dependency.group:
             awaited = required
         for other, group in awaited:
             condition = dependency.condition or ("complete" if other.ends(group) else "healthy")
-            # the work was complete when this version began; running it again must not keep replacements waiting
+            # the other job was complete when the dependent group began. If it runs again, the replacements
+            # of that group must not wait for it
             if condition == "complete" and has_begun and other.id != job.id:
                 continue
             if (lack := self._lack(job, other, group, condition)) is None:
@@ -113,7 +117,7 @@ class Gates:
             name = f'group "{group.name}"' + (f' of job "{other.id}"' if other.id != job.id else "")
             link = f"{name} is not {condition}: {lack.text}"
             its_gate = self._known.get((other.id, group.name))
-            if its_gate is None or other.stop or self._is_busy(other, group):
+            if its_gate is None or other.stop or self._has_current_allocs(other, group):
                 yield Gate((link,), (other.id, group.name), lack.is_final)
             else:
                 # that group is waiting itself, so the chain continues
@@ -131,17 +135,17 @@ class Gates:
             self._state,
             other,
             group,
-            self._of_group(other, group),
+            self._allocs_of(other, group),
             condition,
             self._now_ns,
             is_own=other.id == job.id,
         )
 
-    def _is_busy(self, job: Job, group: TaskGroup) -> bool:
-        """Whether the group has got past its own dependencies, so that they are not the cause."""
-        return any(each.job_version == job.version for each in self._of_group(job, group))
+    def _has_current_allocs(self, job: Job, group: TaskGroup) -> bool:
+        """Whether the group has allocations of the job's version, and so has got past its own dependencies."""
+        return any(each.job_version == job.version for each in self._allocs_of(job, group))
 
-    def _of_group(self, job: Job, group: TaskGroup) -> list[Allocation]:
+    def _allocs_of(self, job: Job, group: TaskGroup) -> list[Allocation]:
         if job.id not in self._allocs:
             self._allocs[job.id] = defaultdict(list)
             for alloc in self._state.allocs_by_job(*job.key):

@@ -67,17 +67,17 @@ class Commits:
         reserved: Callable[[str, str], Sequence[ReservedRoom]],
     ) -> None:
         """`reserved`: the room that a job may not take."""
-        self._reserved = reserved
+        self._room_reserved_for_others = reserved
         self._tracker = tracker
         self._broker = broker
         self._propose = propose
         self._now_ns = now_ns
         self._new_id = new_id
-        self._give_again = retry
+        self._dispatch_again = retry
         self._wake = wake
         self._alloc_of = alloc_of
         self._job_of = job_of
-        self._freed = freed
+        self._on_room_freed = freed
         self._closed = False
         #: evaluation -> (ticket of its plan's reservation, whether the plan only places allocations). For plans that
         #: share one log entry, the key is the evaluation of the first plan.
@@ -112,15 +112,17 @@ class Commits:
     def _submit_plans(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
         """Submit plans in their order, and in a single log entry if they fit together."""
         plans = [attempt.plan for _, attempt in answers]
-        held = None
-        # while room is reserved for any job, what fits depends on the job, so each plan is checked alone
-        if answers and not self._reserved("", ""):
-            held = fit_together(self._tracker, plans)
-        if held is None:
+        reservation = None
+        # while a volume operation reserves room, what fits depends on the job, so each plan is checked alone.
+        # The empty namespace and job id exempt no job, and so ask for all reserved room
+        if answers and not self._room_reserved_for_others("", ""):
+            reservation = fit_together(self._tracker, plans)
+        if reservation is None:
             for flight, attempt in answers:
                 self.submit(flight, attempt)
             return
-        self._tickets[plans[0].eval_id] = self._tracker.hold(held), True
+        places_only = True  # `fit_together` accepts no other plans
+        self._tickets[plans[0].eval_id] = self._tracker.hold(reservation), places_only
         now_ns = self._now_ns()
         commands = []
         for flight, attempt in answers:
@@ -144,7 +146,9 @@ class Commits:
 
     def submit(self, flight: Flight, attempt: Attempt) -> None:
         """Check the plan again, reserve what fits, and propose it."""
-        with self._tracker.fleet.without(self._reserved(attempt.plan.namespace, attempt.plan.job_id)):
+        with self._tracker.fleet.without(
+            self._room_reserved_for_others(attempt.plan.namespace, attempt.plan.job_id)
+        ):
             checked = check_plan(self._tracker, attempt.plan, self._alloc_of)
         plan = checked.plan
         flight.full = checked.result.full
@@ -160,13 +164,16 @@ class Commits:
             return
         self._tickets[flight.evaluation.id] = self._tracker.reserve(plan), only_places(plan)
         self._broker.pause(flight.evaluation.id, flight.token)
-        losers = pushed_out(plan, self._losing(plan), self._new_id, self._now_ns())
+        preemption_evals = pushed_out(plan, self._preempted_jobs(plan), self._new_id, self._now_ns())
         command = plan_apply(
-            plan, time_ns=self._now_ns(), evaluations=(*outcome, *losers), presumed_lost=flight.presumed_lost
+            plan,
+            time_ns=self._now_ns(),
+            evaluations=(*outcome, *preemption_evals),
+            presumed_lost=flight.presumed_lost,
         )
         self._send(command, [flight], [plan])
 
-    def _losing(self, plan: Plan) -> dict[tuple[str, str], Job]:
+    def _preempted_jobs(self, plan: Plan) -> dict[tuple[str, str], Job]:
         """The jobs that lose allocations to this plan by preemption."""
         jobs: dict[tuple[str, str], Job] = {}
         for stop in plan.stops:
@@ -220,7 +227,10 @@ class Commits:
             self._settle(flight, plan, result, dropped=bool(changes.dropped))
 
     def _settle(self, flight: Flight, plan: Plan, result: Result, *, dropped: bool) -> None:
-        """Handle the outcome of one plan in the log."""
+        """Acknowledge the evaluation of a plan that was applied completely; otherwise have it run again.
+
+        `dropped`: apply has left out a part of the log entry, so room that was reserved may be free again.
+        """
         was_applied_in_part = isinstance(result, PlanApplied) and not result.full
         if isinstance(result, EncampError):
             log.error("the plan of evaluation %s was refused by apply: %s", flight.evaluation.id, result)
@@ -231,7 +241,7 @@ class Commits:
             with suppress(NotFound, Conflict):
                 self._broker.touch(flight.evaluation.id, flight.token, self._now_ns())
             if dropped:
-                self._freed(nodes_of(plan))
+                self._on_room_freed(nodes_of(plan))
             self._retry(flight, progress=not plan.empty)
 
     def _failed(self, flights: list[Flight], plans: list[Plan]) -> None:
@@ -239,22 +249,22 @@ class Commits:
         self._release(flights)
         for flight, plan in zip(flights, plans, strict=True):
             self._tracker.touch(nodes_of(plan))
-            self._freed(nodes_of(plan))
+            self._on_room_freed(nodes_of(plan))
             self.nack(flight)
 
     def _retry(self, flight: Flight, *, progress: bool) -> None:
         """Give the evaluation to a worker again, or mark it as failed after too many attempts without progress."""
         if may_retry(flight, progress):
-            self._give_again(flight)
+            self._dispatch_again(flight)
             return
         stored = exhausted(flight.evaluation, self._new_id(), self._now_ns())
         future = self._try_propose(EvalsUpsert(time_ns=self._now_ns(), evaluations=stored))
         if future is None:
             self.nack(flight)
         else:
-            future.add_done_callback(lambda done: self._settled(done, flight))
+            future.add_done_callback(lambda done: self._on_failure_stored(done, flight))
 
-    def _settled(self, done: asyncio.Future[Changes], flight: Flight) -> None:
+    def _on_failure_stored(self, done: asyncio.Future[Changes], flight: Flight) -> None:
         if done.cancelled() or done.exception() is not None:
             self.nack(flight)
         else:
@@ -337,9 +347,9 @@ def fit_together(tracker: FleetTracker, plans: Sequence[Plan]) -> Reservation | 
     ports = _free_ports(fleet, blocks, rows) if any(block.ports for block in blocks) else ()
     if ports is None:
         return None
-    held = reservation_of_blocks(blocks, rows, ports)
-    after = fleet.total.take(held.rows, axis=1) + held.amounts
-    return held if (after <= fleet.capacity.take(held.rows, axis=1)).all() else None
+    reservation = reservation_of_blocks(blocks, rows, ports)
+    after = fleet.total.take(reservation.rows, axis=1) + reservation.amounts
+    return reservation if (after <= fleet.capacity.take(reservation.rows, axis=1)).all() else None
 
 
 def _free_ports(fleet: Fleet, blocks: Sequence[AllocBlock], rows: Ints) -> tuple[tuple[int, int], ...] | None:

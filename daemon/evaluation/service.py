@@ -95,7 +95,7 @@ class EvaluationService:
             wake=self._wake,
             alloc_of=state.alloc,
             job_of=state.job,
-            freed=self._freed,
+            freed=self._on_room_freed,
             reserved=lambda namespace, job_id: state.volumes.room_of_others(namespace, job_id),
         )
         self.pool = Pool(
@@ -109,7 +109,7 @@ class EvaluationService:
         )
         self._flights: dict[str, Flight] = {}
         self._dry = DryRuns(state, self._wake)
-        self._again: list[Flight] = []
+        self._retries: list[Flight] = []
         self._wakeup = Signal()
         self._scope = Scope("evaluation", on_failure=self._failed)
 
@@ -141,16 +141,22 @@ class EvaluationService:
         for before, after in changes.evals:
             self._observe_eval(before, after)
         self._observe_launched(changes.jobs)
+        self._unblock_for_nodes(changes)
+        self._unblock_for_quotas(changes)
+        self._wake()
+
+    def _unblock_for_nodes(self, changes: Changes) -> None:
+        """Retry the blocked evaluations that wait for nodes on which more may fit after these changes."""
         for old_node, node in changes.nodes:
             if node is not None and node.ready and (old_node is None or old_node.epoch != node.epoch):
-                self._capacity(node, changes.index)
+                self._on_room_gained(node, changes.index)
         for _, _, node_id in changes.keys_of("volumes"):
             node = self._state.node(node_id)
             if node is not None:
-                self._capacity(node, changes.index)
+                self._on_room_gained(node, changes.index)
         if changes.csi_room or "settings" in changes.tables:
             for node in self._state.nodes():
-                self._capacity(node, changes.index)
+                self._on_room_gained(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node
             held = old or alloc
@@ -159,20 +165,24 @@ class EvaluationService:
             if held is not None and has_just_ended:
                 node = self._state.node(held.node_id)
                 if node is not None:
-                    self._capacity(node, changes.index)
+                    self._on_room_gained(node, changes.index)
         for node_id, _, _ in changes.keys_of("reserved_room"):
-            self._freed([node_id])
+            self._on_room_freed([node_id])
+
+    def _unblock_for_quotas(self, changes: Changes) -> None:
+        """Retry the blocked evaluations whose quota may have gained room."""
         for namespace in sorted(self._with_released_shares(changes)):
             if (quota := self._state.scopes.quota_of(namespace)) is not None:
-                self._again_from_blocked(
-                    self.blocked.unblock_quota(quota.name, changes.index, self._now_ns())
-                )
+                self._return_to_broker(self.blocked.unblock_quota(quota.name, changes.index, self._now_ns()))
         for name in changes.quota_room:
-            self._again_from_blocked(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
-        self._wake()
+            self._return_to_broker(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
 
     def _with_released_shares(self, changes: Changes) -> set[str]:
-        """The namespaces in which an allocation may have ceased to wait for its data, with its share of the quota."""
+        """The namespaces whose quota usage may have dropped without an allocation ending.
+
+        An allocation that waits for its data, after a volume operation or the loss of its node, keeps its
+        share of the quota. Each kind of change below can end such a wait.
+        """
         if not len(self._state.table("quotas")):
             return set()
         namespaces = {namespace for _, namespace, _ in changes.keys_of("reserved_room")}
@@ -187,20 +197,20 @@ class EvaluationService:
             namespaces.update(row.namespace for row in self._state.table("bindings").values())
         return namespaces
 
-    def _capacity(self, node: Node, index: int) -> None:
+    def _on_room_gained(self, node: Node, index: int) -> None:
         """Retry the blocked evaluations that wait for this node or its class, because it has gained room."""
         now = self._now_ns()
-        self._again_from_blocked(self.blocked.unblock_class(node.computed_class, index, now))
-        self._again_from_blocked(self.blocked.unblock_node(node.id, index, now))
+        self._return_to_broker(self.blocked.unblock_class(node.computed_class, index, now))
+        self._return_to_broker(self.blocked.unblock_node(node.id, index, now))
 
-    def _freed(self, node_ids: list[str]) -> None:
+    def _on_room_freed(self, node_ids: list[str]) -> None:
         """Retry blocked evaluations after reserved room on these nodes was released without a change of the state."""
         for node_id in node_ids:
             node = self._state.node(node_id)
             if node is not None:
-                self._capacity(node, self._state.index + 1)
+                self._on_room_gained(node, self._state.index + 1)
 
-    def _again_from_blocked(self, evaluations: list[Evaluation]) -> None:
+    def _return_to_broker(self, evaluations: list[Evaluation]) -> None:
         """Return evaluations to the broker (an outstanding one after its ack). Their stored status does not change."""
         for evaluation in evaluations:
             token = self.broker.outstanding(evaluation.id)
@@ -215,15 +225,15 @@ class EvaluationService:
             if before is not None:
                 self.launches.settled(before.id)
                 self.broker.remove(before.id)
-                self._again_from_blocked(self.siblings.leave(before.id))
+                self._return_to_broker(self.siblings.leave(before.id))
             return
         shape = shape_of(self._state, after) if after.status == EvalStatus.BLOCKED else None
         if shape is None:
-            self._again_from_blocked(self.siblings.leave(after.id))
+            self._return_to_broker(self.siblings.leave(after.id))
         if after.status != EvalStatus.PENDING:
             self.launches.settled(after.id)
         if after.status == EvalStatus.PENDING:
-            if not self._lines_up(after):
+            if not self._add_to_run_queue(after):
                 self.broker.enqueue(after, self._now_ns())
         elif after.status == EvalStatus.BLOCKED:
             # a launch waits behind a blocked sibling of the same shape, and is not tracked itself
@@ -231,15 +241,15 @@ class EvaluationService:
             if shape is not None and not self.blocked.tracked(after.id):
                 is_parked = self.siblings.park(after, shape)
             if not is_parked:
-                self._again_from_blocked(self.blocked.block(after))
+                self._return_to_broker(self.blocked.block(after))
         elif after.placed or self.blocked.tracked(after.id):
             for obsolete in self.blocked.untrack(after.namespace, after.job_id, after.only_node):
-                self._again_from_blocked(self.siblings.leave(obsolete.id))
+                self._return_to_broker(self.siblings.leave(obsolete.id))
         elif before is not None and before.status == EvalStatus.PENDING:
             self.broker.remove(after.id)
 
-    def _lines_up(self, evaluation: Evaluation) -> bool:
-        """True when it is the first evaluation of a launched job, and waits in the run queue."""
+    def _add_to_run_queue(self, evaluation: Evaluation) -> bool:
+        """Put the first evaluation of a launched job into the run queue. False for any other evaluation."""
         job = self._state.job(evaluation.namespace, evaluation.job_id)
         if job is None or not job.parent_id or job.stop:
             return False
@@ -263,7 +273,7 @@ class EvaluationService:
         for evaluation in self.launches.take():
             self.broker.enqueue(evaluation, self._now_ns())
 
-    def _line_up_again(self) -> None:
+    def _restore_run_queue(self) -> None:
         """Read from the state which launched jobs have started."""
         for job in self._state.jobs():
             if not job.parent_id or job.status == JobStatus.DEAD:
@@ -281,16 +291,16 @@ class EvaluationService:
         self.siblings = Siblings()
         self.launches.flush()
         self._flights.clear()
-        self._again.clear()
+        self._retries.clear()
         blocks, allocs = self._state.alloc_holdings()
         self.tracker.rebuild(self._state.index, self._state.nodes(), allocs, blocks)
-        self._line_up_again()
+        self._restore_run_queue()
         for evaluation in self._state.evals():
-            # they come in no order: one that has ended says nothing about others of its job that still wait
+            # the order is arbitrary, so observing an ended evaluation could untrack a newer, blocked one
             if not evaluation.terminal:
                 self._observe_eval(None, evaluation)
-        # the last leader may have seen room for them, and lost its leadership before it placed them
-        self._again_from_blocked(self.blocked.unblock_all())
+        # the last leader may have unblocked evaluations, and lost its leadership before it ran them
+        self._return_to_broker(self.blocked.unblock_all())
         self._observe_launched([])
         self._wake()
 
@@ -337,8 +347,8 @@ class EvaluationService:
         An evaluation that was delivered before is sent alone: it may have crashed its worker, and must not affect
         others.
         """
-        if self._again:
-            return [self._again.pop(0)]
+        if self._retries:
+            return [self._retries.pop(0)]
         flights = list[Flight]()
         now_ns = self._now_ns()
         batch_max, allocs_left = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
@@ -350,7 +360,7 @@ class EvaluationService:
             flight = Flight(*taken)
             flights.append(flight)
             if flight.evaluation.status == EvalStatus.BLOCKED:
-                # several workers would race for the same room
+                # unblocked evaluations go to one worker, because several would race for the same room
                 share = batch_max
             if self.broker.deliveries(flight.evaluation.id) > 1:
                 break
@@ -384,7 +394,8 @@ class EvaluationService:
     def with_current_reasons(self, evaluation: Evaluation) -> Evaluation:
         """The evaluation with the newest reasons why it cannot be placed.
 
-        A launch behind an equal one is not evaluated again, so it shows why that one does not fit.
+        A launch that waits behind a blocked sibling of the same shape is not evaluated again, so it gets
+        the reasons of that sibling.
         """
         ahead = self._state.eval(self.siblings.ahead_of(evaluation.id))
         if ahead is None or ahead.modify_index <= evaluation.modify_index:
@@ -407,15 +418,15 @@ class EvaluationService:
             flight = self._flights.pop(result.eval_id, None)
             if flight is None:
                 continue
-            attempt = self._answer(flight, result)
+            attempt = self._usable_attempt(flight, result)
             if attempt is not None:
                 answers.append((flight, attempt))
         self.commits.submit_all(answers)
 
-    def _answer(self, flight: Flight, result: Result) -> Attempt | None:
+    def _usable_attempt(self, flight: Flight, result: Result) -> Attempt | None:
         """The attempt, if it is valid; otherwise the evaluation is retried."""
         if result.resync:
-            self._again.append(flight)
+            self._retries.append(flight)
         elif result.attempt is None:
             log.error("evaluation %s of job %s failed in its worker: %s",
                       result.eval_id, flight.evaluation.job_id, result.error)  # fmt: skip
@@ -424,7 +435,8 @@ class EvaluationService:
             # it was delivered to another worker in the meantime, so this answer is too late
             self.tracker.touch(nodes_of(result.attempt.plan))
         elif flight.looks_at(result.attempt.wants_nodes):
-            self._again.append(flight)
+            # the scheduler needs the allocations of further nodes in its input
+            self._retries.append(flight)
         else:
             return result.attempt
         return None
@@ -441,15 +453,16 @@ class EvaluationService:
 
     def _retry(self, flight: Flight) -> None:
         """Start another attempt with a newer state, because the plan was not committed completely."""
-        self._again.append(flight)
+        self._retries.append(flight)
         self._wake()
 
     # ---- timers, and evaluations that end without the scheduler ----
 
     def _tick(self) -> None:
+        """Run the timers, and store the evaluations that were canceled or have failed too often."""
         now = self._now_ns()
         self.broker.tick(now)
-        self._again_from_blocked(self.blocked.tick(now))
+        self._return_to_broker(self.blocked.tick(now))
         ended = [
             canceled(e, now) for e in (*self.broker.drain_cancelable(), *self.blocked.drain_cancelable())
         ]

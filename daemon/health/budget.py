@@ -100,11 +100,11 @@ class Budget:
                 under_way = self.in_transition if awaits_starts else self.counts[Availability.STOPPING]
                 return under_way < max_parallel
             case _:
-                # it may be about to serve, so the group must be able to do without it
+                # an instance in transition may be about to serve, so it stops only if enough others are available
                 return not awaits_starts and self.spare(max_parallel) >= 0
 
     def _is_last_of_route(self, alloc: Allocation) -> bool:
-        """Whether it serves a route that is being handed over, and no other such instance is available."""
+        """Whether the instance serves a route that another group has yet to take over, and no available peer does."""
         if alloc.id not in self._handing_over or self.status(alloc) in (None, Availability.FAILING):
             return False
         others = (self._instances.get(other) for other in self._handing_over if other != alloc.id)

@@ -58,7 +58,7 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
     if operation is None or is_public(operation):
         bytes_max = min(bytes_max, LARGE_BYTES)
 
-    async def read(enough: int) -> None:
+    async def read_beyond(enough: int) -> None:
         async for chunk in chunks:
             body.extend(chunk)
             if len(body) > bytes_max:
@@ -68,7 +68,7 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
 
     try:
         async with asyncio.timeout(BODY_S):
-            await read(CHEAP_BYTES)
+            await read_beyond(CHEAP_BYTES)
             if len(body) <= CHEAP_BYTES:
                 return bytes(body)
             try:
@@ -76,12 +76,13 @@ async def read_body(exchange: Exchange, bytes_max: int = BODY_BYTES_MAX) -> byte
             except PermissionDenied:
                 if not _may_name_region(exchange):
                     raise
+                # the token may be valid in the region that the job names, which only the body tells
                 async with _UNJUDGED:
-                    await read(bytes_max)
+                    await read_beyond(bytes_max)
                     if not (region := _region_in(body)):
                         raise
                     await exchange.check_caller(region)
-            await read(bytes_max)
+            await read_beyond(bytes_max)
     except TimeoutError:
         raise HttpError(408, f"the body of the request did not arrive within {BODY_S:g} s") from None
     return bytes(body)
@@ -106,7 +107,7 @@ def _region_in(body: bytearray) -> str:
 def json_of(text: bytes) -> Any:
     """The value of a body; None if it is empty. Raises: HttpError, InvalidInput."""
     if _has_too_many(text):
-        # only what is outside of strings counts
+        # count again without the strings: once escapes are removed, every second part between quotes is one
         parts = text.replace(b"\\\\", b"").replace(b'\\"', b"").split(b'"', 4 * VALUES_MAX)
         if _has_too_many(b"".join(parts[::2])):
             raise HttpError(

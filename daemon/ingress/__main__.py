@@ -79,7 +79,7 @@ class Ingress:
             self._watchdog.note_response()
 
     async def load(self, path: str) -> bool:
-        """Take a table. Returns False when nothing is left to do."""
+        """Read the agent's new table. Returns False if it has no routes, so that this process should exit."""
         table = self._table = decode(Path(path).read_bytes(), Table)
         # until the reload, Caddy asks for the pools of its configuration
         in_use = (*self._loaded.config.frontends, *self._loading.config.frontends)
@@ -155,7 +155,8 @@ class Ingress:
     async def _choose_program(self) -> None:
         """Use the configured Caddy or, if that is broken, the program of a predecessor, and note its version.
 
-        A predecessor learns of no new instances, so it cannot stay if the new Caddy is broken. Raises: OSError.
+        A predecessor is the ingress process from before an upgrade. It cannot simply keep serving, because
+        it gets no new tables. Raises: OSError.
         """
         self._loader.site = self._loader.site._replace(settings=self._table.settings)
         self._fallback_reason = ""
@@ -216,7 +217,7 @@ class Ingress:
 
     async def _follow(self) -> None:
         """Reload Caddy after each change, until other settings need a new process."""
-        while _of_process(self._table.settings) == _of_process(self._loader.site.settings):
+        while _process_settings(self._table.settings) == _process_settings(self._loader.site.settings):
             table = self._table
             if (
                 table.config_version == self._loaded.config_version
@@ -243,14 +244,15 @@ class Ingress:
     async def _reload(self, table: Table) -> None:
         """Give Caddy the routes and certificates of a table. Raises: OSError."""
         self._loader.site = self._loader.site._replace(settings=table.settings)
-        if not self._loaded.is_needed and not self._predecessors:
+        is_first_load = not self._loaded.is_needed
+        if is_first_load and not self._predecessors:
             _check_ports(table)
         config = await self._filter.apply(table.config, self._program)
         self._certificates.config = config
         if config.client is not None and config.client != self._loaded.config.client:
             caddy.write(CLIENT_FILE, config.client.chain + config.client.key, table.settings)
         await self._loader.load(config)
-        if not self._loaded.is_needed:
+        if is_first_load:
             try:
                 for port in (table.settings.http_port, table.settings.https_port):
                     reloads.prefer_newer_listener(port, table.settings)
@@ -258,7 +260,7 @@ class Ingress:
                 log.warning("a change of routes can drop new connections: %s", error)
 
 
-def _of_process(settings: IngressNodeSettings) -> tuple[object, ...]:
+def _process_settings(settings: IngressNodeSettings) -> tuple[object, ...]:
     """The settings whose change needs a new Caddy."""
     return settings.caddy, settings.uid, settings.address, settings.http_port, settings.https_port
 
@@ -282,13 +284,13 @@ def _check_ports(table: Table) -> None:
 
 async def _serve(agent: socket.socket) -> None:
     upstreams = Upstreams()
-    names = await asyncio.start_server(upstreams.serve, "127.0.0.1", 0, backlog=4096)
+    dns_server = await asyncio.start_server(upstreams.serve, "127.0.0.1", 0, backlog=4096)
     certificates = CertificateServer()
-    keys = await asyncio.start_server(certificates.serve, "127.0.0.1", 0, backlog=4096)
+    certificate_server = await asyncio.start_server(certificates.serve, "127.0.0.1", 0, backlog=4096)
     site = Site(
         IngressNodeSettings(),
-        dns_port=names.sockets[0].getsockname()[1],
-        certificates_url=f"http://127.0.0.1:{keys.sockets[0].getsockname()[1]}/{certificates.secret}",
+        dns_port=dns_server.sockets[0].getsockname()[1],
+        certificates_url=f"http://127.0.0.1:{certificate_server.sockets[0].getsockname()[1]}/{certificates.secret}",
     )
     async with Scope("ingress") as scope:
         ingress = Ingress(scope, upstreams, certificates, site)

@@ -55,7 +55,7 @@ class AccessLog:
         self.last_message = ""
         self._rest = b""
         #: why Caddy could not read the rest of the response whose line comes next.
-        self._broken_off = ""
+        self._read_error = ""
         self._counts: defaultdict[str, _Counts] = defaultdict(_Counts)
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
         self._abandoned: defaultdict[str, int] = defaultdict(int)
@@ -79,14 +79,14 @@ class AccessLog:
             if line.user_id:
                 self._count(line, now_s)
             elif line.logger == "http.handlers.reverse_proxy":
-                self._broken_off = line.error if line.error.startswith("reading: ") else ""
+                self._read_error = line.error if line.error.startswith("reading: ") else ""
             elif line.msg and not line.logger.startswith(("admin.api", "http.log.")):
                 self.last_message = line.msg[:300]
 
     def _count(self, line: _Line, now_s: float) -> None:
         """Count one request. `_Line.user_id` describes the format that is taken apart here."""
         target, is_forwarded, rest = line.user_id.partition(" ")
-        id_, _, instance = target.partition("|")
+        route_id, _, instance = target.partition("|")
         instance, _, grpc_status = instance.partition("|")
         headers, _, error = rest.partition(" ")
         headers_ms, _, details = headers.partition("/")
@@ -96,7 +96,7 @@ class AccessLog:
         if instance.startswith((WAITING, DOWN)):
             error = "no upstreams available"
         elif headers_ms and grpc_status != _DEADLINE_EXCEEDED:
-            # a WebSocket or a download that ends now has got its headers long ago
+            # only recent headers show that the instance responds; those of a WebSocket or download may be old
             with suppress(ValueError):
                 if line.duration and line.duration - float(headers_ms) * 1e6 < _RECENT_NS:
                     self._responding.add(instance)
@@ -105,63 +105,67 @@ class AccessLog:
 
         # what it says about its route
         if is_own_path and headers_ms:
-            self._note_page(id_, line.status)
+            self._note_page(route_id, line.status)
         duration_us = line.duration // 1000
-        counts = self._counts[id_]
+        counts = self._counts[route_id]
         counts.total += 1
         if line.status >= 500:
             counts.errors += 1
         if headers_ms and line.status < 400 and not error:
-            self._succeeded.add(id_)
+            self._succeeded.add(route_id)
         if not is_forwarded:
-            self._unforwarded[id_] += 1
+            self._unforwarded[route_id] += 1
         elif error:
-            self.add_error(id_, f"status {line.status}: {error}", now_s)
+            self.add_error(route_id, f"status {line.status}: {error}", now_s)
             if line.status == _CLIENT_CLOSED and duration_us >= _ABANDONED_MIN_US:
-                self._abandoned[id_] += 1
+                self._abandoned[route_id] += 1
         elif line.status < 200 or line.status == _CLIENT_CLOSED:
             if headers_ms:
                 return  # a WebSocket, for which Caddy 2.6 logs no status
             if duration_us >= _ABANDONED_MIN_US:
-                self._abandoned[id_] += 1
+                self._abandoned[route_id] += 1
                 self.add_error(
-                    id_, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
+                    route_id, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
                 )
         elif not duration_us:
             # newer versions of Caddy log no duration for an interrupted response
             with suppress(ValueError, OverflowError):
                 duration_us = int(float(headers_ms) * 1000)
-            self._count_interruption(id_, now_s, has_length=bool(length))
+            self._count_interruption(route_id, now_s, has_length=bool(length))
         counts.timed += 1
         counts.duration_us += duration_us
         counts.slowest_us = max(counts.slowest_us, duration_us)
 
-    def _note_page(self, id_: str, status: int) -> None:
+    def _note_page(self, route_id: str, status: int) -> None:
+        """Track the status of the route's own path, to notice when a page that has worked turns into a 404."""
         if 200 <= status < 400:
-            self._pages.add(id_)
-        elif status == 404 and id_ in self._pages:
-            self._pages.remove(id_)
-            self._missing_pages.add(id_)
+            self._pages.add(route_id)
+        elif status == 404 and route_id in self._pages:
+            self._pages.remove(route_id)
+            self._missing_pages.add(route_id)
 
-    def _count_interruption(self, id_: str, now_s: float, *, has_length: bool) -> None:
-        cause = self._broken_off
-        self._broken_off = ""
+    def _count_interruption(self, route_id: str, now_s: float, *, has_length: bool) -> None:
+        """Count a response that ended early, if the preceding line of the log has given the cause."""
+        cause = self._read_error
+        self._read_error = ""
         is_by_client = "canceled" in cause
-        # leaving is the usual end of a stream of events, which has no length
+        # an event stream has no Content-Length, and normally ends when its client disconnects
         if not cause or (is_by_client and not has_length):
             return
-        self._abandoned[id_] += 1
+        self._abandoned[route_id] += 1
         if is_by_client:
-            self.add_error(id_, "a client gave up while it waited for the rest of a response", now_s)
+            self.add_error(route_id, "a client gave up while it waited for the rest of a response", now_s)
         else:
-            self.add_error(id_, f"the instance broke off its response: {cause}", now_s)
+            self.add_error(route_id, f"the instance broke off its response: {cause}", now_s)
 
-    def add_error(self, id_: str, text: str, now_s: float) -> None:
-        self._errors[id_] = now_s, text[:200]
+    def add_error(self, route_id: str, text: str, now_s: float) -> None:
+        self._errors[route_id] = now_s, text[:200]
 
     def take(self) -> tuple[dict[str, Requests], dict[str, int]]:
         """The requests since the last call, and how many of them Caddy has refused or redirected."""
-        requests = {id_: Requests(*msgspec.structs.astuple(counts)) for id_, counts in self._counts.items()}
+        requests = {
+            route_id: Requests(*msgspec.structs.astuple(counts)) for route_id, counts in self._counts.items()
+        }
         unforwarded = dict(self._unforwarded)
         self._counts.clear()
         self._unforwarded.clear()
@@ -194,5 +198,9 @@ class AccessLog:
     def errors(self, now_s: float) -> dict[str, str]:
         """For each route, why Caddy has recently failed to forward a request."""
         oldest_s = now_s - _ERROR_KEPT_S
-        self._errors = {id_: (at_s, text) for id_, (at_s, text) in self._errors.items() if at_s > oldest_s}
-        return {id_: f"{now_s - at_s:.0f} s ago, {text}" for id_, (at_s, text) in self._errors.items()}
+        self._errors = {
+            route_id: (at_s, text) for route_id, (at_s, text) in self._errors.items() if at_s > oldest_s
+        }
+        return {
+            route_id: f"{now_s - at_s:.0f} s ago, {text}" for route_id, (at_s, text) in self._errors.items()
+        }

@@ -126,7 +126,11 @@ def _when(match: Json, *handlers: Json) -> Json:
 
 
 def _logged(route: Route, *rules: Json) -> Iterator[Json]:
-    """Put what access_log.py needs into `user_id`: Caddy 2.6 can set no other field of its access log."""
+    """The rules, each with a first handler that labels its requests for the access log.
+
+    The label goes into `user_id`, the only field that Caddy 2.6 can set. `_Line` in access_log.py has its
+    format.
+    """
     for rule in rules:
         label: Json = {"handler": "map", "destinations": ["{http.auth.user.id}"], "defaults": [route.id]}
         if rule["handle"][-1]["handler"] == "reverse_proxy":
@@ -206,11 +210,16 @@ def _routes(frontend: Frontend, match: Json, config: IngressConfig, site: Site) 
     prefix = route.path.rstrip("/") if route.strip_path else ""
     if prefix:
         yield _when(match | paths.unstrippable(route), _respond(400, f"Write {prefix}/ unencoded.\n"))
-        # without the slash, a browser would resolve the page's relative links outside the route
-        page = {"path": [prefix], "method": ["GET"], "header": {"Accept": ["*text/html*"]}}
-        for query, suffix in (("^$", ""), (".", "?{http.request.uri.query}")):
-            asked = {"vars_regexp": {"{http.request.uri.query}": {"pattern": query}}}
-            yield _when(match | page | asked, _respond(302, "", {"Location": [f"{prefix}/{suffix}"]}))
+        yield from _slash_redirects(match, prefix)
     rewrite = [{"handler": "rewrite", "strip_path_prefix": prefix}] if prefix else []
     for share, handler in forwarding.handlers(frontend, config, site):
         yield _when(match | share, *rewrite, handler)
+
+
+def _slash_redirects(match: Json, prefix: str) -> Iterator[Json]:
+    """Caddy's routes that redirect a browser from `/prefix` to `/prefix/`, keeping the query if there is one."""
+    # without the slash, a browser would resolve the page's relative links outside the route
+    page = {"path": [prefix], "method": ["GET"], "header": {"Accept": ["*text/html*"]}}
+    for query, suffix in (("^$", ""), (".", "?{http.request.uri.query}")):
+        asked = {"vars_regexp": {"{http.request.uri.query}": {"pattern": query}}}
+        yield _when(match | page | asked, _respond(302, "", {"Location": [f"{prefix}/{suffix}"]}))

@@ -72,18 +72,14 @@ class ErrorWindow:
         """
         if self._hangs(now_s):
             self._samples.clear()  # what succeeded before is no evidence of a recovery
-            # an uptime monitor may get its response while all others keep piling up
+            # one request, such as an uptime monitor's, may succeed while ever more others wait
             is_growing = now_s - self._grown_s < _BURST_S
             if ended is not None and has_success and (is_growing or self._may_predate_hang(now_s, ended)):
                 ended = None  # these are no sign of a recovery
         elif ended is not None and has_success:
             self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
         if ended is not None:
-            total, errors, timed, _, longest_us = ended
-            if timed < total or longest_us >= _HANG_S * 1e6:
-                self._has_long_requests = True
-            if timed > 0 and not errors and longest_us < QUICK_US:
-                self._was_quick = True
+            self._note_durations(ended)
         if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
         if ended is None and has_arrivals:
@@ -92,8 +88,16 @@ class ErrorWindow:
             self._last_arrival_s = now_s
             self._arrivals += 1
 
+    def _note_durations(self, ended: Requests) -> None:
+        """Learn whether the route has long requests, such as WebSockets, and whether it can respond quickly."""
+        total, errors, timed, _, longest_us = ended
+        if timed < total or longest_us >= _HANG_S * 1e6:
+            self._has_long_requests = True
+        if timed > 0 and not errors and longest_us < QUICK_US:
+            self._was_quick = True
+
     def _may_predate_hang(self, now_s: float, ended: Requests) -> bool:
-        """Whether these are long requests, such as downloads, while others are still waiting."""
+        """Whether the ended requests were long enough to have begun before the hang, while others still wait."""
         if ended.duration_us < ended.timed * _HANG_S * 1e6:
             return False
         return self._stalls is not None or now_s - self._last_arrival_s < _HANG_S
@@ -121,10 +125,12 @@ class ErrorWindow:
         samples = self._samples
         requests = sum(sample.requests for sample in samples)
         # some long polls are abandoned all the time, so those count only if over a quarter of the requests fail
-        are_many = 4 * sum(sample.errors + sample.abandoned for sample in samples) > requests
+        counts_abandoned = 4 * sum(sample.errors + sample.abandoned for sample in samples) > requests
 
         def failed(sample: _Sample) -> int:
-            return min(sample.requests, sample.errors + sample.abandoned) if are_many else sample.errors
+            return (
+                min(sample.requests, sample.errors + sample.abandoned) if counts_abandoned else sample.errors
+            )
 
         errors = sum(map(failed, samples))
         times = [sample.time_s for sample in samples if failed(sample)]
@@ -154,7 +160,7 @@ class ErrorWindow:
         waiting = self._arrivals
         if self._stalls is not None:
             if not self._stalls.unanswered:
-                return False  # downloads or uploads
+                return False  # data is flowing, so the open requests are downloads or uploads
             # requests that arrive together are noted as one arrival
             waiting = max(waiting, self._stalls.never_answered)
         if not self._has_long_requests:
@@ -166,7 +172,7 @@ class ErrorWindow:
         newest_first: list[_Sample] = []
         requests = 0
         for sample in reversed(self._samples):
-            # by the last request, because silence is no recovery
+            # the period ends at the newest sample, so that failures do not expire just because requests stop
             is_enough = requests >= _REQUESTS_MIN and newest_first[0].time_s - sample.time_s > period_s
             if is_enough or now_s - sample.time_s > _KEPT_S:
                 break

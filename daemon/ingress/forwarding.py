@@ -67,7 +67,7 @@ def host_name(instance: Upstream, *, for_streams: bool = False) -> str:
 
 
 def without_kind(names: set[str]) -> set[str]:
-    """The usual names of instances, also for those of streams."""
+    """The host names of instances without their `STREAM` label."""
     return {name.replace(f".{STREAM}.", ".") for name in names}
 
 
@@ -76,7 +76,8 @@ def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[
     route = frontend.route
     if route.canary_percent:
         canaries = _handler(frontend, CANARY, config, site)
-        # the id of a request is random hex, so this share of all ids sorts before the threshold
+        # the id of a request is random hex, so this share of all ids sorts before the threshold. The "g"
+        # sorts after all hex digits, which includes the ids that begin with the threshold itself
         threshold = 0xFFFF * route.canary_percent // 100
         drawn: Json = {"expression": f'{{http.request.uuid}} < "{threshold:04x}g"'}
         if route.sticky == BY_COOKIE:
@@ -109,7 +110,7 @@ def _policy(frontend: Frontend, subset: str, site: Site) -> Json:
         if site.has(STREAMS):
             policy["fallback"] = least_busy
         return policy
-    # the idle streams of gRPC cannot be told from its calls
+    # with HTTP/2, least_conn would count idle gRPC streams as load
     return {"policy": "random"} if frontend.transport.is_http2 else least_busy
 
 
@@ -118,7 +119,7 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
     route = frontend.route
     headers = proxies.request_headers(route.path if route.strips_prefix else "", site)
     headers["X-Real-Ip"][0] += _INVALID  # empty, unless the pool has no instance
-    # a sticky client is bound to the name of its instance
+    # stickiness goes by the instance's host name, so a sticky route uses no separate names for streams
     kind = "" if route.sticky else _KIND
     handler = {
         "handler": "reverse_proxy",

@@ -41,7 +41,10 @@ def other_processes(directory: Path) -> list[psutil.Process]:
 
 
 def program_of(processes: list[psutil.Process]) -> str:
-    """A path of the Caddy that one of them runs, which lasts as long as this process; or ""."""
+    """A path to the Caddy binary that one of these ingress processes runs, or "".
+
+    The path names a descriptor that stays open, so it works even if the file has been replaced.
+    """
     for process in processes:
         with suppress(OSError, ValueError, psutil.Error):
             (server,) = process.children()

@@ -35,6 +35,7 @@ class Loader:
             self._source = self._source_of(config)
 
     def _source_of(self, config: IngressConfig) -> tuple[IngressConfig, IngressNodeSettings]:
+        """The inputs whose change needs a reload. Certificates are not among them if Caddy fetches them itself."""
         if self.site.has(DYNAMIC):
             config = replace(config, certificates={}, default_certificate=None)
         return config, self.site.settings
@@ -68,9 +69,9 @@ class CertificateFilter:
     async def apply(self, config: IngressConfig, program: IngressNodeSettings) -> IngressConfig:
         """The configuration without rejected certificates. Caddy validates each only once. Raises: OSError."""
         hosts = {frontend.route.host for frontend in config.frontends if frontend.route.tls not in TLS_MODES}
-        own = {pair for host, pair in config.certificates.items() if host in hosts}
-        self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in own}
-        if new := own - self._accepted.keys():
+        from_variables = {pair for host, pair in config.certificates.items() if host in hosts}
+        self._accepted = {pair: is_good for pair, is_good in self._accepted.items() if pair in from_variables}
+        if new := from_variables - self._accepted.keys():
             are_all_good = await _accepts(program, *new)
             for pair in new:
                 self._accepted[pair] = are_all_good or await _accepts(program, pair)

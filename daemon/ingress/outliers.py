@@ -34,7 +34,7 @@ _PEERS_MAX, _EXAMINED_MAX = 3, 100
 
 @lru_cache(8192)
 def _name(instance: Upstream) -> str:
-    """What Caddy calls it."""
+    """The instance's name in Caddy's log and admin API."""
     return f"{host_name(instance)}:{instance.port}"
 
 
@@ -51,8 +51,8 @@ class Outliers:
         self._probe = probe
         #: instance -> since when.
         self._ejected: dict[Upstream, float] = {}
-        self._examined: dict[str, asyncio.Task[None]] = {}
-        self._cleared_s: dict[str, float] = {}
+        self._examinations: dict[str, asyncio.Task[None]] = {}
+        self._last_examined_s: dict[str, float] = {}
         self._was_silent: set[str] = set()
         self._timeouts = Timeouts()
 
@@ -73,24 +73,33 @@ class Outliers:
         """
         if abandoned or self._timeouts:
             self._count_timeouts(frontends, responded, abandoned)
-        for name in responded & self._examined.keys():
-            self._examined[name].cancel()
-        self._examined = {name: task for name, task in self._examined.items() if not task.done()}
+        for name in responded & self._examinations.keys():
+            self._examinations[name].cancel()
+        self._examinations = {name: task for name, task in self._examinations.items() if not task.done()}
         recent_s = _now_s() - _REPEAT_S
-        self._cleared_s = {
-            name: at_s for name, at_s in self._cleared_s.items() if at_s > recent_s and name not in responded
+        self._last_examined_s = {
+            name: at_s
+            for name, at_s in self._last_examined_s.items()
+            if at_s > recent_s and name not in responded
         }
         silent = busy - responded
-        waited_for = (silent & self._was_silent) - self._cleared_s.keys()
+        long_silent = (silent & self._was_silent) - self._last_examined_s.keys()
         self._was_silent = silent
-        suspects = waited_for.union(abandoned) - responded
-        if not suspects:
-            return
+        suspects = long_silent.union(abandoned) - responded
+        if suspects:
+            self._start_probes(frontends, suspects)
+
+    def _start_probes(self, frontends: Sequence[Frontend], suspects: set[str]) -> None:
+        """Examine each suspect instance that is not being examined yet, up to `_EXAMINED_MAX` at once."""
         for frontend in frontends:
             for instance in self._pool(frontend):
                 name = _name(instance)
-                if name in suspects and name not in self._examined and len(self._examined) < _EXAMINED_MAX:
-                    self._examined[name] = self._scope.spawn(self._examine(instance, frontend), "probe")
+                if (
+                    name in suspects
+                    and name not in self._examinations
+                    and len(self._examinations) < _EXAMINED_MAX
+                ):
+                    self._examinations[name] = self._scope.spawn(self._examine(instance, frontend), "probe")
 
     def _count_timeouts(
         self, frontends: Sequence[Frontend], responded: set[str], abandoned: Collection[str]
@@ -125,7 +134,7 @@ class Outliers:
         """Probe an instance until it responds. An ejection lasts only as long as this call."""
         try:
             await first(self._await_response(instance, frontend), self._eject_later(instance, frontend))
-            self._cleared_s[_name(instance)] = _now_s()
+            self._last_examined_s[_name(instance)] = _now_s()
         finally:
             if self._ejected.pop(instance, None) is not None:
                 self._timeouts.forget(instance)
@@ -142,7 +151,7 @@ class Outliers:
         await asyncio.sleep(_STICKY_PATIENCE_S if frontend.route.sticky else _PATIENCE_S)
         peers = [peer for peer in self._pool(frontend) if peer != instance and peer not in self._ejected]
         random.shuffle(peers)
-        peers.sort(key=lambda peer: _name(peer) in self._examined)
+        peers.sort(key=lambda peer: _name(peer) in self._examinations)
         for peer in peers[:_PEERS_MAX]:
             if await self._responds(peer, frontend):
                 self._ejected[instance] = _now_s()

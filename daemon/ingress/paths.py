@@ -36,7 +36,10 @@ REFUSAL = 'A path must begin with "/", and must not have a segment "." or "..".\
 
 
 def normalizations(routes: Iterable[Route]) -> list[dict[str, Any]]:
-    """Caddy's routes for the hosts on which the path matters."""
+    """Caddy's routes that merge leading slashes, and delete the headers that override a path.
+
+    They apply only to hosts that have a route with a path other than `/`.
+    """
     hosts = {name for route in routes if route.path != "/" for name in _host(route)["host"]}
     if not hosts:
         return []
@@ -67,7 +70,8 @@ def protected(route: Route, paths_of_host: Iterable[str]) -> list[Matcher]:
     below = [path for path in paths_of_host if path != "/" and path.lower().startswith(prefix)]
     if not below:
         return matchers
-    # a longer path has its own rules, but only its exact spelling means the same to every application
+    # a route with a longer path has its own access rules. Only requests that spell that path exactly are
+    # left to it, because applications may read other spellings differently
     exact = "|".join(map(re.escape, below))
     is_not_below = {"expression": f'!{{http.request.uri}}.matches(r"^({exact})([/?]|$)")'}
     return [matcher | is_not_below for matcher in matchers]

@@ -21,7 +21,7 @@ _HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes.fromhex("000000 04 
 
 
 async def responds(instance: Upstream, frontend: Frontend, config: IngressConfig) -> bool:
-    """Whether it gives any response in time. A GET might be a long poll."""
+    """Whether the instance gives any response in time. It is sent no GET, which might be a long poll."""
     if not frontend.transport.is_http2:
         return await status_of(instance, "OPTIONS", frontend, config) is not None
     with suppress(OSError, ValueError):

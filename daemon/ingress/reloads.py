@@ -44,9 +44,10 @@ def listen_address(port: int, site: Site) -> str:
 
 
 def prefer_newer_listener(port: int, settings: IngressNodeSettings) -> None:
-    """Whenever two sockets of Caddy listen on the port, the second gets all connections. Raises: OSError.
+    """Make the kernel give all new connections to the second of Caddy's sockets on a port. Raises: OSError.
 
-    The rule belongs to their `SO_REUSEPORT` group, which a socket joins only to set it.
+    A BPF program of their `SO_REUSEPORT` group selects the socket at index 1. A temporary socket joins the
+    group to attach that program.
     """
     address = settings.address
     if _is_wildcard(address):
@@ -58,7 +59,7 @@ def prefer_newer_listener(port: int, settings: IngressNodeSettings) -> None:
             member.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         member.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         member.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        # a client repeats a packet that was dropped, but not a connection that was reset
+        # the temporary socket drops all packets, which clients send again; its closing would reset connections
         attach_constant_program(member.fileno(), SO_ATTACH_FILTER, 0)
         member.bind((address, port))
         member.listen()

@@ -50,7 +50,7 @@ class Site(NamedTuple):
 
 
 def version_in(output: str) -> Version:
-    """Reads the output of `caddy version`. Some builds do not know theirs."""
+    """The version in the output of `caddy version`. A build that prints none is presumed to be 2.8."""
     match = re.match(r"v?2\.(?P<minor>\d+)\.(?P<patch>\d+)", output)
     if match is None:
         return PROXIES

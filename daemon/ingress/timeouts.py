@@ -24,7 +24,7 @@ class _Series:
     count: int = 0
     last_s: float = 0.0
     #: another instance has responded meanwhile, so the cause is not one that all share.
-    is_alone: bool = False
+    have_peers_responded: bool = False
     ejection_s: float = 0.0
     until_s: float = 0.0
 
@@ -35,7 +35,7 @@ class Timeouts:
     def __init__(self) -> None:
         self._series: dict[Upstream, _Series] = {}
         #: when an instance has responded after a timeout.
-        self._refuted_s: dict[Upstream, float] = {}
+        self._recovered_s: dict[Upstream, float] = {}
 
     def __bool__(self) -> bool:
         return bool(self._series)
@@ -53,28 +53,29 @@ class Timeouts:
 
         `responded` and `timed_out`: instances of this pool, since the last call.
         """
-        # on a sticky route, one client with slow requests must not soon cost the others their sessions
-        is_usual = is_sticky or not self._refuted_s.keys().isdisjoint(pool)
-        needed = _IN_A_ROW_IF_USUAL if is_usual else _IN_A_ROW
+        # more timeouts are needed if an ejection would end sticky sessions, or if an instance has recently
+        # responded after a timeout, which suggests a slow URL
+        is_lenient = is_sticky or not self._recovered_s.keys().isdisjoint(pool)
+        needed = _IN_A_ROW_IF_USUAL if is_lenient else _IN_A_ROW
         for instance in pool:
             if instance in responded:
                 ended_series = self._series.pop(instance, None)
                 if ended_series is not None or instance in timed_out:
-                    self._refuted_s[instance] = now_s
+                    self._recovered_s[instance] = now_s
                 continue
             series = self._series.get(instance, _Series())
             if responded:
-                series.is_alone = True
-            # an instance can be in several pools
+                series.have_peers_responded = True
+            # count no timeout during an ejection, nor twice for an instance that is in several pools
             if instance not in timed_out or now_s <= max(series.until_s, series.last_s):
                 continue
             self._series[instance] = series
             series.count += 1
             series.last_s = now_s
-            if series.count >= needed and series.is_alone:
+            if series.count >= needed and series.have_peers_responded:
                 series.ejection_s = min(2 * series.ejection_s, _LONGEST_S) if series.ejection_s else _FIRST_S
                 series.until_s = now_s + series.ejection_s
-                series.is_alone = False
+                series.have_peers_responded = False
 
     def forget(self, instance: Upstream) -> None:
         self._series.pop(instance, None)
@@ -84,8 +85,8 @@ class Timeouts:
 
         `listed`: the instances of all pools. One that returns to its pool has been restarted or replaced.
         """
-        self._refuted_s = {
-            instance: at_s for instance, at_s in self._refuted_s.items() if at_s > now_s - _USUAL_S
+        self._recovered_s = {
+            instance: at_s for instance, at_s in self._recovered_s.items() if at_s > now_s - _USUAL_S
         }
         self._series = {
             instance: series

@@ -41,9 +41,11 @@ _WAITING_S = 30.0
 def chosen(
     pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, subset: str
 ) -> list[Upstream]:
-    """The instances that get requests.
+    """The instances that get requests. Pure.
 
-    `subset`: `ALL`, `CANARY` or "". If nothing responds, the probes may be wrong, and all are tried. Pure.
+    `subset`: `ALL`; `CANARY` to prefer the canaries; or "" to exclude them. `silent`: the number of
+    unanswered probes by address. A filter that would leave no instance is skipped, because the probes may be
+    wrong.
     """
     allowed = [each for each in pool if subset or not each.is_canary]
     reachable = [each for each in allowed if silent.get(each.address, 0) < _SILENT] or allowed
@@ -115,22 +117,28 @@ class Upstreams:
             async with asyncio.timeout(_DEADLINE_S):
                 length = int.from_bytes(await reader.readexactly(2))
                 query = await reader.readexactly(min(512, length))
-            # the first label follows the header. Reading it here lets the cache save the parsing, too
+            # after the 12 bytes of the header come the length and text of the first label, `[SUBSET-]POOL`.
+            # Only `_response`, which is cached, parses the whole query
             label = query[13 : 13 + query[12]].decode()
             name = label.rpartition("-")[2]
             if name in self.pools:
                 self._asked[name] = monotonic()
-            pool = self.pools.get(name, ())
-            ejected = set(filter(self.is_ejected, pool))
-            instances = chosen(pool, self._silent, ejected, subset=label.removesuffix(name))
-            if name in self.sticky_pools:
-                instances = instances[:_STICKY_RECORDS_MAX]
-            elif len(instances) > _RECORDS_MAX:
-                instances = random.sample(instances, _RECORDS_MAX)
+            instances = self._instances(name, subset=label.removesuffix(name))
             substitute = "" if instances else self._substitute(name, monotonic())
             response = query[:2] + _response(query[2:], tuple(instances), substitute)
             writer.write(len(response).to_bytes(2) + response)
         writer.close()
+
+    def _instances(self, name: str, *, subset: str) -> list[Upstream]:
+        """The instances of a pool that one DNS response lists."""
+        pool = self.pools.get(name, ())
+        ejected = set(filter(self.is_ejected, pool))
+        instances = chosen(pool, self._silent, ejected, subset=subset)
+        if name in self.sticky_pools:
+            instances = instances[:_STICKY_RECORDS_MAX]
+        elif len(instances) > _RECORDS_MAX:
+            instances = random.sample(instances, _RECORDS_MAX)
+        return instances
 
     async def probe(self) -> None:
         """Keep connecting to the machines of the pools that are in use. Runs for ever."""
@@ -146,6 +154,7 @@ class Upstreams:
                         continue  # there is no other machine to choose
                     for instance in pool:
                         ports[instance.address].append(instance.port)
+                # each probe counts as unanswered until `_connect` resets the count
                 self._silent = {address: self._silent.get(address, 0) + 1 for address in ports}
                 for address, candidates in ports.items():
                     scope.spawn(self._connect(address, random.choice(candidates)), "probe")

@@ -59,7 +59,8 @@ def csi_volume(fields: Fields, reader: Reader, sizes: tuple[int, int], *, regist
             "the plugin chooses the external_id of a new volume", reader.places["external_id",], advice
         )
     capabilities = _capabilities(fields.blocks.get("capability", []), reader)
-    options, request = fields.one("mount_options"), fields.one("topology_request")
+    options = fields.one("mount_options")
+    request = fields.one("topology_request")
     mounting = options.values if options is not None else {}
 
     def topologies(name: str) -> tuple[Topology, ...]:

@@ -68,7 +68,9 @@ def read_volume(
         broken = check_volume(volume)
     problems = filter(None, (place_problem(each, reader) for each in broken))
     found = [*document.found, *reader.found, *problems]
-    return None if any(each.is_error for each in found) else volume, ordered(found)
+    if any(each.is_error for each in found):
+        return None, ordered(found)
+    return volume, ordered(found)
 
 
 def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> DynamicVolume:
@@ -108,7 +110,7 @@ def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> Dyna
 
 
 def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
-    # a rule reports the 0 that stands for any other text
+    # a text that is not a number becomes 0, which `check_volume` then reports
     keep = {
         key: int(text) if re.fullmatch("[0-9]{1,9}", text) else 0
         for key, text in reader.text_map(fields, "keep").items()
@@ -117,10 +119,12 @@ def _backup(fields: Fields, reader: Reader) -> BackupPolicy:
 
 
 def _bytes(fields: Fields, key: str, reader: Reader) -> int:
-    """As disks are sold: 1 GB is 1000 MB, and 1 GiB is 1024 MiB."""
+    """The size under `key` in bytes; 0 if it is absent or invalid. 1 GB is 1000 MB, and 1 GiB is 1024 MiB."""
     found = _SIZE.fullmatch(fields.values.get(key, "0").strip().upper())
     if found is None:
         reader.report(f"{key} is not a size", reader.places[key,], 'write for example "500MB" or "1.5GiB"')
         return 0
     number, letter, binary = found.groups()
-    return int(Decimal(number) * (1024 if binary else 1000) ** " KMGTP".index(letter or " "))
+    base = 1024 if binary else 1000
+    exponent = "KMGTP".index(letter) + 1 if letter else 0
+    return int(Decimal(number) * base**exponent)

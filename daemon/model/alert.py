@@ -102,7 +102,7 @@ class Silence(Wire, frozen=True, kw_only=True):
         return " ".join(words)
 
     def is_for_namespace(self, name: str) -> bool:
-        """Whether it selects the namespace, or its pattern has the name where ids have their namespace."""
+        """Whether the silence is limited to this namespace, by its selector or by a pattern such as `job/NAME`."""
         if self.namespace or self.node:
             return self.namespace == name
         kinds = ("*", "job", "deployment", "launch", "cluster/backup", "cluster/volume")
@@ -271,7 +271,7 @@ def check_secrets(items: dict[str, str], *, of_variable: bool = False) -> None:
     elif "secret" in items:
         raise InvalidInput("secret signs only plain webhooks (http and https); remove it")
     elif of_variable and re.search(r"(?i)[?&;]\W*(template|pgp\w+|\w*file)\W*=", unquote(url)):
-        # writing a variable takes no management token
+        # a variable can be written without a management token, so it must not expose the server's files
         raise InvalidInput("url must not name a file on the server; set such a URL in the notifier itself")
     if "heartbeat_url" in items:
         _check_http("heartbeat_url", items["heartbeat_url"])

@@ -291,7 +291,10 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
 
 
 def node_changes(stored: DynamicVolume, wanted: DynamicVolume) -> list[str]:
-    """The fields for which a volume needs a new revision. A file with a backup block may leave the others out."""
+    """The changed fields that the volume's node must apply, and that therefore need a new revision.
+
+    If either record has a backup block, a field that `wanted` leaves empty does not count as changed.
+    """
     names = ("capabilities", "parameters", "requested_capacity_min_bytes", "requested_capacity_max_bytes")
     differing = [name for name in names if getattr(stored, name) != getattr(wanted, name)]
     if stored.backup or wanted.backup:
@@ -388,7 +391,7 @@ class Binding(Wire, frozen=True, kw_only=True):
     node_id: str
 
     def is_to(self, volume: DynamicVolume) -> bool:
-        return (self.volume, self.node_id) == (volume.name, volume.node_id)
+        return self.volume == volume.name and self.node_id == volume.node_id
 
 
 class JobBindings(Wire, frozen=True, kw_only=True):
@@ -427,7 +430,10 @@ def bound_id(job: Job) -> str:
 
 
 def requests_of(job_id: str, group: TaskGroup) -> list[VolumeRequest]:
-    """The volumes that a group uses. That for anonymous volumes exists only after a container has needed it."""
+    """A group's volume requests, including the implied one for its containers' anonymous volumes.
+
+    That implied volume exists only after a container has needed it.
+    """
     implied = [VolumeRequest(name=anonymous_name(job_id, group.name))] if group.keep_anonymous_volumes else []
     return [*group.volumes.values(), *implied]
 
@@ -446,7 +452,7 @@ def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -
         if binding.volume:
             is_used = any(source_of(request, binding.index) == binding.volume for request in requests)
         else:
-            is_used = group.sticky_node
+            is_used = group.sticky_node  # a binding without a volume is to host paths
         if is_used and (binding.group == group.name or job.group(binding.group) is None):
             by_index_and_volume.setdefault((binding.index, binding.volume), []).append(binding)
 
@@ -456,10 +462,14 @@ def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -
     return [min(candidates, key=own_first) for candidates in by_index_and_volume.values()]
 
 
-def shut_out(request: VolumeRequest, key: tuple[str, str, str], writers: tuple[VolumeWriter, ...]) -> bool:
+def shut_out(
+    request: VolumeRequest, own_group: tuple[str, str, str], writers: tuple[VolumeWriter, ...]
+) -> bool:
     """True when another group writes to the volume, and one of the two requires to be the only writer."""
     if request.read_only:
         return False
     access_mode, _ = modes(request)
-    others = (writer for writer in writers if (writer.namespace, writer.job_id, writer.task_group) != key)
+    others = (
+        writer for writer in writers if (writer.namespace, writer.job_id, writer.task_group) != own_group
+    )
     return any(access_mode == SINGLE_WRITER or other.exclusive for other in others)

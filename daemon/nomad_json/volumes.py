@@ -50,12 +50,13 @@ def wanted_volume(value: dict[str, Any], warnings: list[str], *, register: bool)
     capabilities = tuple(
         (each.access_mode or ACCESS_MODES[1], each.attachment_mode or ATTACHMENT_MODES[0]) for each in listed
     )
+    # in an update, a client sends back the path and capacity that the plugin has reported; ignore them
+    is_plugin_update = bool(volume.id) and not register
     return replace(
         volume,
         plugin_id="" if register else volume.plugin_id or MKDIR,
-        # a client sends back what the plugin has reported
-        host_path=volume.host_path.rstrip("/") if register or not volume.id else "",
-        capacity_bytes=volume.capacity_bytes if register or not volume.id else 0,
+        host_path="" if is_plugin_update else volume.host_path.rstrip("/"),
+        capacity_bytes=0 if is_plugin_update else volume.capacity_bytes,
         capabilities=capabilities or USUAL_CAPABILITIES,
         revision=1,
         create_index=0,

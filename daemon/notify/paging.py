@@ -79,7 +79,7 @@ class Pages(Notification):
         return Outcome(self._problem())
 
     def interrupted(self, cause: str) -> Outcome:
-        """The request in progress will be repeated."""
+        """A retryable outcome that lists the finished alerts, so that the next attempt sends only the others."""
         return Outcome(cause, self.responses.retry_after_s, dict(self._paged))
 
     def _problem(self) -> str:
@@ -110,14 +110,14 @@ class Pages(Notification):
             return self.notify(service, title, text, NotifyType.WARNING)
         outcome = self.notify(service, title, text, NotifyType.FAILURE)
         if self._pager.api and self._sets_severity and not outcome.problem:
-            # an open incident keeps the priority of its warning. The key may lack the right to change that, which
+            # an open incident keeps the priority of its warning. The API key may lack the right to change that, which
             # must not hold up other pages.
             self._change(service, requests.put, "priority", {"priority": f"P{service.priority}"})
         return outcome
 
     def _service_for(self, alert: dict[str, Any]) -> Service:
         """A new instance of the plugin, with the incident key and the severity of this alert."""
-        # a used one would pause for a second before each request
+        # Apprise throttles a reused instance for a second before each request
         service = load(self.order["url"])
         pager = self._pager
         # a key in the URL tells clusters apart whose regions have the same name
@@ -129,7 +129,7 @@ class Pages(Notification):
             severity = pager.critical if alert["severity"] == "critical" else pager.warning
             setattr(service, pager.severity, severity)
         if pager.api:
-            # further requests with the same alias would add no responders
+            # name the responders in one request, because further requests with the same alias would add none
             service.batch_size = service.default_batch_size
         return service
 

@@ -52,7 +52,7 @@ class Responses:
     def failure(self, fallback: str) -> Outcome:
         """The outcome of a failed message.
 
-        A message is retried if nobody has it, and somebody may yet take it.
+        A message is retried unless a target has accepted it, or all failures are final.
         """
         problems = self.transient + self.final
         problem = problems[0] if problems else fallback
@@ -100,7 +100,7 @@ class Notification(Attempt):
         return self.notify(self.service, payload["title"], payload["text"], kind)
 
     def interrupted(self, cause: str) -> Outcome:
-        """The targets that have the message must not get it again."""
+        """Count the interruption as a transient failure, which is retried unless a target has the message."""
         self.responses.add(cause)
         return self.responses.failure(cause)
 
@@ -126,7 +126,7 @@ class Notification(Attempt):
         original = plugin.mark_delivered
 
         def mark_delivered(service: Service, key: object, per_message: bool = False) -> None:
-            # what is sent once for a message is an accessory, such as an icon
+            # `per_message` marks an accessory, such as an icon, and not the message itself
             if not per_message:
                 self.responses.is_accepted_by_any = True
             original(service, key, per_message)

@@ -235,35 +235,40 @@ class Dispatcher:
         call = Call(operation, peer, timeout_s, stream)
         request = None
         # False while another server answers, which then also records the request
-        is_ours = True
+        audits_here = True
         try:
             # without ACLs, a role that can never call the operation does not get its request decoded
             acl = self.acl if peer.role is not Role.STRANGER else None
             may_be_http = peer.role in PASSES_HTTP and isinstance(operation.needs, Capable)
             if acl is None and not may_be_http:
                 admit(name, operation.needs, peer.role)
-            if len(body) > LARGE_BYTES and (asked := self._question(operation, body, peer)) is not None:
-                # the server that refuses the question records that
-                is_ours = False
+            if (
+                len(body) > LARGE_BYTES
+                and (asked := self._check_before_decoding(operation, body, peer)) is not None
+            ):
+                # if this nested call is refused, it is audited by itself
+                audits_here = False
                 await self.call(ACL_CHECK.name, encode(asked), peer, timeout_s)
-                is_ours = True
+                audits_here = True
             request = decode(body, operation.request)
             call.caller = authenticate(peer, request)
-            acl = self._judge(request, call, peer, acl)
-            is_ours = False
+            acl = self._choose_acl_or_check_role(request, call, peer, acl)
+            audits_here = False
             if (forwarded := await self._route(request, call)) is not None:
                 return forwarded
-            is_ours = True
+            audits_here = True
             answer = await self._serve(handler, request, call, acl)
         except BaseException as error:
-            if self.audit is not None and is_ours:
+            if self.audit is not None and audits_here:
                 self.audit.end(request, call, error)
             raise
         if self.audit is not None:
             self.audit.end(request, call, None, answer)
         return answer
 
-    def _question(self, operation: Operation[Any, Any], body: bytes, peer: Caller) -> CheckRequest | None:
+    def _check_before_decoding(
+        self, operation: Operation[Any, Any], body: bytes, peer: Caller
+    ) -> CheckRequest | None:
         """What the servers must allow before a large request is decoded; None if the peer's role is enough."""
         if peer.role in (Role.LOCAL, Role.SERVER):
             return None
@@ -277,7 +282,9 @@ class Dispatcher:
         admit(operation.name, operation.needs, peer.role)
         return None
 
-    def _judge(self, request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
+    def _choose_acl_or_check_role(
+        self, request: Any, call: Call, peer: Caller, acl: Acl | None
+    ) -> Acl | None:
         """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""
         name = call.operation.name
         needs = call.operation.needs
@@ -309,8 +316,8 @@ class Dispatcher:
             self.audit.begin(request, call)
         if acl is None:
             return await self._handle(handler, request, call)
-        waits_for: int = getattr(request, "min_query_index", 0)
-        if not (call.operation.is_stream or waits_for):
+        min_index: int = getattr(request, "min_query_index", 0)
+        if not (call.operation.is_stream or min_index):
             return await self._handle(partial(_confirmed, acl, handler), request, call)
         async with acl.supervising(request, call):
             return await self._handle(partial(_confirmed, acl, handler), request, call)
@@ -328,6 +335,7 @@ class Dispatcher:
         return encode(self.router.stamp(answer))
 
     async def _route(self, request: Any, call: Call) -> bytes | None:
+        """Forward the request if another region or server must answer it. Returns that answer, or else None."""
         served_by = call.operation.served_by
         if self.router is None or self.to_region is None or served_by == "agent":
             return None
@@ -338,7 +346,11 @@ class Dispatcher:
 
 
 async def _confirmed(acl: Acl, handler: Handler, request: Any, call: Call) -> Any:
-    """The handler's answer, if the caller may still read it. A write is done, and a stream is supervised."""
+    """Run the handler and, for a read, check the caller's rights again before answering.
+
+    If the rights have changed meanwhile, the read is repeated. A write has already taken effect, and
+    `Acl.supervising` watches streams, so neither is checked again.
+    """
     while True:
         rights = call.rights
         answer = await handler(request, call)
@@ -347,7 +359,7 @@ async def _confirmed(acl: Acl, handler: Handler, request: Any, call: Call) -> An
         acl.confirm(request, call)
         if call.rights is rights:
             return acl.readable(answer, call)
-        # what the handler has checked or filtered before its wait is out of date
+        # the handler has used the old rights, so run it again, this time without blocking
         if getattr(request, "min_query_index", 0):
             request = replace(request, min_query_index=0)
 

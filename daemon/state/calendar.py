@@ -42,14 +42,17 @@ class Calendar(NamedTuple):
         return time_ns + self.ahead_ns(time_ns)
 
     def time_ns(self, day_ns: int) -> int:
-        """The inverse of `day_ns`. The cluster's time stood still during a gap, so all of it gives the gap's end."""
-        until_ns: int | None = None
+        """The cluster's time at a time of day: the inverse of `day_ns`.
+
+        A time of day that a step has skipped, as during an outage, gives the time at which that step begins.
+        """
+        next_step_ns: int | None = None
         for step in (*reversed(self.steps), Step(0, 0)):
             time_ns = day_ns - step.ahead_ns
             if time_ns >= step.from_ns:
                 break
-            until_ns = step.from_ns
-        return time_ns if until_ns is None else min(time_ns, until_ns)
+            next_step_ns = step.from_ns
+        return time_ns if next_step_ns is None else min(time_ns, next_step_ns)
 
     def since(self, from_ns: int, ahead_ns: int) -> Calendar:
         """The calendar with one more step, which replaces all later ones."""

@@ -57,7 +57,11 @@ class Volumes:
         return sorted(row.job_id for row in rows if any(each.is_to(volume) for each in row.bindings))
 
     def to_drain(self, node_id: str) -> list[DynamicVolume]:
-        """The volumes that a drain moves: not registered directories, nor one of many that no job is bound to."""
+        """The volumes that a drain moves off the node.
+
+        Registered directories stay. So does a volume whose name exists on other nodes too, unless a job is
+        bound to it.
+        """
         rows = [row for row in self.all() if not row.copy_of and row.state != DELETING]
         counts = Counter((row.namespace, row.name) for row in rows)
         movable = (row for row in rows if row.node_id == node_id and row.plugin_id)
@@ -136,14 +140,14 @@ class Volumes:
         if tables.feature_level < PAUSES_SINCE:
             return
         for row in tables.bindings.values():
-            away = [binding for binding in row.bindings if self._is_node_lost(binding.node_id)]
+            on_lost_nodes = [binding for binding in row.bindings if self._is_node_lost(binding.node_id)]
             job = tables.jobs.get((row.namespace, row.job_id))
-            if not away or job is None or job.stop:
+            if not on_lost_nodes or job is None or job.stop:
                 continue
             places = {
                 (group.name, binding.index, binding.node_id)
                 for group in job.task_groups
-                for binding in bindings_in_force(job, group, away)
+                for binding in bindings_in_force(job, group, on_lost_nodes)
                 if binding.index < group.count
             }
             for alloc in self._newest_allocs(job.key):
@@ -163,13 +167,14 @@ class Volumes:
         return {each.name: each for each in sorted(allocs, key=lambda each: each.create_index)}.values()
 
     def bound_id(self, job: Job) -> str:
-        """The id under which a job has its bindings.
+        """The job id under which a job has its bindings.
 
-        Dispatched jobs share their parent's, unless they had several volumes of a name to choose from.
+        A dispatched job shares the bindings of its parent. It has its own if it keeps host paths or anonymous
+        volumes, or if the parent has none and several of the job's volumes have the same name.
         """
         bindings = self._tables.bindings
         if not job.dispatched or self._tables.feature_level < PAUSES_SINCE or job.key in bindings:
-            return bound_id(job)
+            return bound_id(job)  # the basic rule, in daemon/model/volume.py
         if any(group.sticky_node or group.keep_anonymous_volumes for group in job.task_groups):
             return job.id
         if (job.namespace, job.parent_id) in bindings:
@@ -184,7 +189,7 @@ class Volumes:
         return row.bindings if row is not None else ()
 
     def bound(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
-        """The bindings of a job with those of these allocations; None: they add nothing."""
+        """The job's bindings, updated with where these allocations have their data; None if nothing changes."""
         if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
             return None
         before = self.bindings(*job.key)
@@ -209,7 +214,10 @@ class Volumes:
         return JobBindings(namespace=job.namespace, job_id=self.bound_id(job), bindings=after)
 
     def earlier_bindings(self) -> list[JobBindings]:
-        """The bindings of the allocations that were placed before there were any. Running and newer ones win."""
+        """The bindings for allocations that were placed before the cluster recorded bindings.
+
+        If several allocations have the same index, a live one takes precedence, and then the newest.
+        """
         by_job: dict[tuple[str, str], list[Allocation]] = {}
         for node_id in {each.node_id for each in self._tables.volumes.values()}:
             for alloc in self._tables.allocs.by_node(node_id):

@@ -42,11 +42,7 @@ def own_interface(wanted: str, peer: str = "") -> Interface:
     """
     known = sorted(machine_interfaces(), key=lambda interface: ":" in interface.address)  # IPv4 first
     if peer and not wanted:
-        family, *_, to = socket.getaddrinfo(peer, 9)[0]
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            # this only looks up the route
-            probe.connect(to)
-            wanted = probe.getsockname()[0]
+        wanted = _source_address(peer)
     usable = [interface for interface in known if _is_usable(interface.address, wanted)]
     ip = parse_ip(wanted)
     if ip and ip.is_loopback:
@@ -70,7 +66,17 @@ def own_interface(wanted: str, peer: str = "") -> Interface:
     raise InvalidInput(f"{why}; use -advertise with the address at which other machines reach it: {listed}")
 
 
+def _source_address(peer: str) -> str:
+    """The local address from which this machine reaches `peer`."""
+    family, *_, to = socket.getaddrinfo(peer, 9)[0]
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        # connecting a UDP socket only looks up the route, so the port does not matter
+        probe.connect(to)
+        return str(probe.getsockname()[0])
+
+
 def _is_usable(address: str, wanted: str) -> bool:
+    """False for loopback and link-local addresses, except an IPv4 link-local one that the user has named."""
     if is_loopback(address) or address.startswith("fe80:"):
         return False
     return address == wanted or not address.startswith("169.254.")
@@ -79,7 +85,7 @@ def _is_usable(address: str, wanted: str) -> bool:
 def network_settings(interface: Interface, known: Sequence[Interface], *, is_private: bool) -> dict[str, Any]:
     """The settings that make tasks use the interface's address. Pure.
 
-    `is_private`: tasks must not follow the default route elsewhere.
+    `is_private`: tasks must stay on this interface even if the default route moves to another.
     """
     settings = {}
     if is_private or not interface.is_default:
@@ -88,7 +94,8 @@ def network_settings(interface: Interface, known: Sequence[Interface], *, is_pri
     is_ipv6 = ":" in interface.address
     same_family = [address for address in addresses if (":" in address) == is_ipv6]
     rivals = [address for address in same_family if address != interface.address]
-    # the kernel's order may be another after a boot, and a floating address may be added later
+    # by default, tasks use the interface's first address. That may later be a public one, if a boot
+    # changes the order or a floating address is added
     may_turn_public = not is_public(interface.address) and (is_private or any(map(is_public, rivals)))
     if interface.address in addresses[1:] or may_turn_public:
         settings["client.network_address"] = interface.address
@@ -130,7 +137,10 @@ def settings_of(
 
 
 def existing(machine: Machine) -> AgentConfig | None:
-    """The configuration of an agent, if the machine has one. Files that only add settings are none."""
+    """The configuration of the machine's agent, or None.
+
+    Without encamp.hcl, the other files count only if they form a valid configuration by themselves.
+    """
     if machine.config_file.exists():
         return machine.config()
     with suppress(InvalidInput):
@@ -153,7 +163,10 @@ def configure(machine: Machine, command: str, settings: Mapping[str, Any]) -> Ag
 
 
 def add_servers(machine: Machine, config: AgentConfig, servers: Sequence[str]) -> bool:
-    """Let a node find its cluster again after all its servers were replaced. False: the file was not changed."""
+    """Add `servers` to the configuration of a node that knows none of them. Returns whether it has changed.
+
+    A node needs this after all servers of its cluster were replaced.
+    """
     if config.server.enabled or not machine.config_file.exists():
         return False
     if not set(config.client.servers).isdisjoint(servers):

@@ -38,10 +38,10 @@ from daemon.rpc.transport.handshake import is_unconfirmed
 from daemon.rpc.transport.tcp_dealer import TcpDealer
 
 A = TypeVar("A")
-#: certificates and tokens allow for no more.
+#: the largest clock skew that certificates and tokens tolerate.
 SKEW_MAX_S = 60
 _CONNECT_S, _CALL_S = 3.0, 15.0
-#: an election is over by then.
+#: how long calls are retried; long enough for an election.
 _RETRY_S = 6.0
 
 

@@ -155,14 +155,18 @@ class Machine:
         """Remove what the journal lists, unless somebody has started an agent with it meanwhile."""
         entries = self._entries()
         paths = [entry for entry in entries if "/" in entry]
-        if _STARTING not in entries and any(Path(path, "agent.lock").exists() for path in paths):
+        was_started_by_hand = _STARTING not in entries and any(
+            Path(path, "agent.lock").exists() for path in paths
+        )
+        if was_started_by_hand:
+            # the next run resumes the setup
             self._record(_STARTING)
             return
         for entry in reversed(entries):
             if entry == _UNITS:
                 with suppress(Unavailable):
                     _run(*python_command("daemon.cli.main", "operator", "install-service", "-remove"))
-            elif entry.endswith("/"):
+            elif entry.endswith("/"):  # a folder that existed, and was empty
                 for path in _content(Path(entry)):
                     _remove(path)
             elif entry != _STARTING:
@@ -217,7 +221,7 @@ class Machine:
             self._start_process(config, self._folder / "agent.log")
 
     def _start_service(self, config: AgentConfig) -> None:
-        # the rule for this machine's role gives the key to the agent's user
+        # the installed tmpfiles rule makes the agent's user the owner of the key file
         _run("systemd-tmpfiles", "--create", "encamp.conf")
         try:
             _run("systemctl", "start", "encamp")

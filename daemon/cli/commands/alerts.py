@@ -69,7 +69,8 @@ def silence(session: Session, pattern: str, job_id: str, node: str, duration_s: 
         pages = session.pages(api.ALERT_LIST, namespace="*")
         count = sum(row.covers(each) for page in pages for each in page.alerts)
         session.console.line(f"It matches {many(count, 'current alert')}.")
-    if re.fullmatch(r"\*/[^/*]+", row.pattern) and not row.namespace:
+    is_bare_name = re.fullmatch(r"\*/[^/*]+", row.pattern)  # such as */web
+    if is_bare_name and not row.namespace:
         session.console.warn(
             "this pattern matches all that has the name; -namespace, -job and -node are exact"
         )
@@ -88,13 +89,16 @@ def unsilence(session: Session, pattern: str, job_id: str, node: str) -> None:
     except NotFound:
         if row.namespace or not session.namespace or node:
             raise
-        # a team's silence with a pattern is limited to its namespace
+        # a silence that was created without an operator's rights is stored with its namespace
         row = _put_silence(session, replace(row, namespace=session.namespace), 0, "")
     session.console.line(f'Ended the silence of "{clean(row.key)}".')
 
 
 def _selection(session: Session, pattern: str, job_id: str, node: str) -> Silence:
-    """A pattern alone covers all namespaces, whichever one the context has."""
+    """A silence with the pattern and selectors of the command line, and no end time yet.
+
+    It is limited to the session's namespace if a job is given, or neither a pattern nor a node.
+    """
     if not (pattern or job_id or node or session.namespace):
         raise InvalidInput("say which alerts are meant, with a pattern, -namespace, -job or -node")
     namespace = ""
@@ -110,7 +114,10 @@ def _selection(session: Session, pattern: str, job_id: str, node: str) -> Silenc
 
 
 def _put_silence(session: Session, row: Silence, duration_ns: int, comment: str) -> Silence:
-    """As an operator, or else within the namespace. Returns what was selected."""
+    """Store a silence, or end it if `duration_ns` is 0. Returns the silence with its effective namespace.
+
+    If the caller lacks an operator's rights, the silence is limited to the caller's namespace.
+    """
     fields: dict[str, Any] = {
         "pattern": row.pattern,
         "job_id": row.job_id,

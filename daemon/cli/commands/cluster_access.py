@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import click
 
 from daemon.api import acl, https, joining
-from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER
+from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER, AgentSelfResponse
 from daemon.api.namespaces import NAMESPACE_GET
 from daemon.cli import contexts
 from daemon.cli.durations import DURATION
@@ -68,7 +68,8 @@ def token(
 
     Needs a management token, or root on a server. A server's token yields the cluster key, so treat it like that key.
     """
-    if sum((lists, revoke is not None, ingress or (role, pool, ttl_s, uses) != (None,) * 4)) > 1:
+    creates = ingress or any(value is not None for value in (role, pool, ttl_s, uses))
+    if sum((lists, revoke is not None, creates)) > 1:
         raise InvalidInput(
             "-list and -revoke cannot be combined with each other, or with the options of a new token"
         )
@@ -91,9 +92,8 @@ def token(
             max_uses=uses or 0,
             ingress=ingress,
         )
-        if all(
-            parse_address(each).is_private for each in unarmor(PREFIX, made.text, JoinTicket, "token").servers
-        ):
+        ticket = unarmor(PREFIX, made.text, JoinTicket, "token")
+        if all(parse_address(server).is_private for server in ticket.servers):
             session.console.warn(
                 "the servers listen only on loopback, so no other machine can use this token"
             )
@@ -150,22 +150,9 @@ def invite(
     if session.namespace:
         session.call(NAMESPACE_GET, name=session.namespace)
     agent = session.call(AGENT_SELF)
-    tls = session.settings.tls
-    if agent.config["tls"].get("auto"):
-        ca = _root(session)
-        server_name = https.SERVER_NAME
-    else:
-        ca = Path(tls["ca-cert"]).read_text() if "ca-cert" in tls else ""
-        server_name = tls.get("tls-server-name", "")
+    ca, server_name = _tls_trust(session, agent)
     if not urls:
-        own = next(iter(session.call(AGENT_HEALTH).api_urls), "")
-        is_hidden = is_loopback(urlsplit(own).hostname or "") and not is_loopback(agent.config["bind_addr"])
-        if not (agent.server and own.startswith("https://")) or is_hidden:
-            raise InvalidInput(
-                "this agent is not a server with HTTPS for other machines: give the servers `tls { auto = true }`, "
-                "http.address and http.networks, or name a proxy with -url"
-            )
-        urls = siblings(own, session.call(STATUS_LEADER).peers)
+        urls = _server_urls(session, agent)
     contexts.check_urls(urls)
     wanted = Token(
         name=name,
@@ -173,13 +160,11 @@ def invite(
         policies=policies,
         roles=tuple(Link(name=each) for each in roles),
     )
-    made = (
-        Token()
-        if login
-        else session.call(
-            acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=0 if ttl_s is None else max(1, _ns(ttl_s))
-        ).token
-    )
+    if login:
+        made = Token()  # the invitation carries no secret
+    else:
+        ttl_ns = 0 if ttl_s is None else max(1, _ns(ttl_s))  # 0 means unlimited
+        made = session.call(acl.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=ttl_ns).token
     text = armor(
         contexts.INVITATION,
         contexts.Invitation(
@@ -194,6 +179,32 @@ def invite(
     session.show(
         {"AccessorID": made.accessor_id, "Text": text}, f"encamp context import {text}", as_json=as_json
     )
+
+
+def _tls_trust(session: Session, agent: AgentSelfResponse) -> tuple[str, str]:
+    """The CA certificate and the server name with which the invited user verifies the servers."""
+    tls = session.settings.tls
+    if agent.config["tls"].get("auto"):
+        ca = _root(session)
+        server_name = https.SERVER_NAME
+    else:
+        ca = Path(tls["ca-cert"]).read_text() if "ca-cert" in tls else ""
+        server_name = tls.get("tls-server-name", "")
+    return ca, server_name
+
+
+def _server_urls(session: Session, agent: AgentSelfResponse) -> tuple[str, ...]:
+    """The HTTPS URLs of all servers, derived from this agent's own. Raises: InvalidInput."""
+    own = next(iter(session.call(AGENT_HEALTH).api_urls), "")
+    is_http_only_local = is_loopback(urlsplit(own).hostname or "") and not is_loopback(
+        agent.config["bind_addr"]
+    )
+    if not (agent.server and own.startswith("https://")) or is_http_only_local:
+        raise InvalidInput(
+            "this agent is not a server with HTTPS for other machines: give the servers `tls { auto = true }`, "
+            "http.address and http.networks, or name a proxy with -url"
+        )
+    return siblings(own, session.call(STATUS_LEADER).peers)
 
 
 @command("ca", example="encamp cluster ca > encamp-ca.pem")

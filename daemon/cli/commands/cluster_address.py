@@ -65,7 +65,7 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
             return
         changed = _rewrite(machine, old, new)
         if is_own and config.client.enabled and not config.client.bind_wildcard_default_host_network:
-            _move_tasks(console, machine, config, old, new)
+            _update_task_address(console, machine, config, old, new)
         machine.restart(machine.config())
     console.line(f"Replaced {old} by {new} in {', '.join(map(str, changed))}, and restarted the agent.")
     for name in _update_contexts(old, new):
@@ -77,10 +77,11 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
         console.line(f"    sudo encamp cluster set-address -old {old} {new}")
 
 
-def _move_tasks(console: Console, machine: Machine, config: AgentConfig, old: str, new: str) -> None:
-    """Make the ports of new tasks follow the server's address.
+def _update_task_address(console: Console, machine: Machine, config: AgentConfig, old: str, new: str) -> None:
+    """Make new tasks bind their ports to the server's new address.
 
-    Private ports belong at the advertised address, also if that is now on another interface.
+    Tasks use the first address of `network_interface`. If that is not the new address, the setting is
+    replaced by `network_address`.
     """
     name = config.client.network_interface
     addresses = ordered([interface.address for interface in machine_interfaces() if interface.name == name])
@@ -138,8 +139,8 @@ def _check(old: str, new: str) -> None:
 
 def with_address(text: str, old: str, new: str) -> str:
     """Replace an address wherever it stands alone or before a port, but not in a range or a longer address. Pure."""
-    part = r"[\w.:-]" if ":" in old else r"[\w.-]"
-    return re.sub(rf"(?<!{part}){re.escape(old)}(?!{part}|/\d)", new, text)
+    address_char = r"[\w.:-]" if ":" in old else r"[\w.-]"
+    return re.sub(rf"(?<!{address_char}){re.escape(old)}(?!{address_char}|/\d)", new, text)
 
 
 def _rewrite(machine: Machine, old: str, new: str) -> list[Path]:

@@ -29,7 +29,7 @@ from daemon.model.policies import Constraint, UpdateStrategy
 
 _CHANGE_S = 60.0
 _START_S = 60.0
-#: a task without checks is healthy until its first crash.
+#: how long a job must stay healthy, since a task without checks counts as healthy until it crashes.
 _PROOF_S = 10.0
 #: for a node to learn that it must close its ports, before it is locked out.
 _INGRESS_S = 3.0
@@ -59,25 +59,13 @@ def remove(
     if not id_:
         session.console.line(clean(f"{plan.name} has been removed already."))
         return
-    obstacles = plan.obstacles
-    unplaceable = [] if obstacles else list(_without_a_place(session, plan))
-    names = ", ".join(f"{namespace}/{job_id}" for namespace, job_id in (*unplaceable, *plan.tied_jobs))
-    # the jobs of a dead machine have lost their place already
-    if names and not plan.is_down and not allow_outage:
-        advice = "add a node, change or scale the jobs, or use -allow-outage"
-        obstacles += (f"the other nodes have no place for all of {names}; {advice}",)
-    if plan.paused_replicas and not plan.is_down and not allow_outage:
-        replicas = ", ".join(plan.paused_replicas)
-        advice = "run them as a job of their own, or use -allow-outage"
-        obstacles += (f"all replicas of {replicas} would stop while the volumes of their job move; {advice}",)
-    if plan.data_left and not leave_data:
-        advice = "copy what the jobs need, and add -leave-data"
-        obstacles += (f"this data would stay behind: {', '.join(plan.data_left)}; {advice}",)
-    if obstacles:
-        lines = [f"{plan.name} cannot be removed yet:", *(f"  - {each}" for each in obstacles)]
-        raise Conflict("\n".join(map(clean, lines)))
+    unplaceable = [] if plan.obstacles else list(_without_a_place(session, plan))
+    unplaceable_names = ", ".join(
+        f"{namespace}/{job_id}" for namespace, job_id in (*unplaceable, *plan.tied_jobs)
+    )
+    _require_removable(plan, unplaceable_names, allow_outage=allow_outage, leave_data=leave_data)
     if not confirm_plan(
-        session.console, f"Removing {plan.name}", _steps(plan, names), yes=yes, dry_run=dry_run
+        session.console, f"Removing {plan.name}", _steps(plan, unplaceable_names), yes=yes, dry_run=dry_run
     ):
         return
     if plan.node_id and not plan.is_down:
@@ -91,6 +79,27 @@ def remove(
         _hand_over(session, plan)
     session.call(api.MACHINE_REMOVE, id=id_, timeout_s=_CHANGE_S)
     session.console.lines(map(clean, _afterwards(plan)))
+
+
+def _require_removable(
+    plan: RemovalPlan, unplaceable_names: str, *, allow_outage: bool, leave_data: bool
+) -> None:
+    """Raise a Conflict that lists all obstacles which the options do not override."""
+    obstacles = plan.obstacles
+    # the jobs of a dead machine have lost their place already
+    if unplaceable_names and not plan.is_down and not allow_outage:
+        advice = "add a node, change or scale the jobs, or use -allow-outage"
+        obstacles += (f"the other nodes have no place for all of {unplaceable_names}; {advice}",)
+    if plan.paused_replicas and not plan.is_down and not allow_outage:
+        replicas = ", ".join(plan.paused_replicas)
+        advice = "run them as a job of their own, or use -allow-outage"
+        obstacles += (f"all replicas of {replicas} would stop while the volumes of their job move; {advice}",)
+    if plan.data_left and not leave_data:
+        advice = "copy what the jobs need, and add -leave-data"
+        obstacles += (f"this data would stay behind: {', '.join(plan.data_left)}; {advice}",)
+    if obstacles:
+        lines = [f"{plan.name} cannot be removed yet:", *(f"  - {each}" for each in obstacles)]
+        raise Conflict("\n".join(map(clean, lines)))
 
 
 def _first_plan(session: Session, machine: str) -> RemovalPlan:
@@ -148,12 +157,12 @@ def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[tuple[str,
 
 
 def _elsewhere(job: Job, node_id: str) -> Job:
-    """A version that replaces its allocations on the node in one step."""
+    """A version of the job for a dry run, which excludes the node and replaces all allocations at once."""
     groups = tuple(
         replace(group, update=UpdateStrategy(max_parallel=0), depends_on=()) for group in job.task_groups
     )
     away = Constraint(l_target="${node.unique.id}", operand="!=", r_target=node_id)
-    # a colocated job leaves only a node that drains, and this one does not yet
+    # with `colocate`, the scheduler would keep the job on the node, which is not draining yet
     return replace(
         job, constraints=(*job.constraints, away), task_groups=groups, multiregion=None, colocate=False
     )
@@ -179,7 +188,7 @@ def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str
     The drain has no deadline, because that would stop what cannot move.
     """
 
-    def check(node: Node, allocs: list[Allocation]) -> None:
+    def force_if_stuck(node: Node, allocs: list[Allocation]) -> None:
         if node.lost:
             raise Conflict(
                 clean(f"{plan.name} has gone down during its drain; start it, or run this command again")
@@ -199,7 +208,7 @@ def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str
     for warning in answer.warnings:
         session.console.warn(warning)
     session.console.progress([f"Draining. To call that off: encamp node drain -disable {plan.node_id}"])
-    if drain_follow.follow(session, resolve.node(session, plan.node_id), while_waiting=check):
+    if drain_follow.follow(session, resolve.node(session, plan.node_id), while_waiting=force_if_stuck):
         raise Conflict(clean(f"{plan.name} was not removed, because its drain has not completed"))
 
 

@@ -73,22 +73,12 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
     with machine.locked():
         config = configure.existing(machine)
         if config is None:
-            given = {"region": settings_of(ctx).region, "server.bootstrap_expect": 1, **SECURE}
-            if not no_ingress and not choices.server_only:
-                given |= _ingress_settings(console)
-            if choices.advertise:
-                given[WILDCARD] = False
-            interface = configure.own_interface(choices.advertise)
-            config = configure.configure(
-                machine, "init", configure.settings_of(machine, choices, interface, given, is_server=True)
+            config = _prepare_first_server(
+                console, machine, choices, region=settings_of(ctx).region, no_ingress=no_ingress
             )
-            with configure.listening(config):
-                machine.install(config)
-            if not Path(config.key_file).exists():
-                machine.create(Path(config.key_file), key_text(Kind.CLUSTER, new_cluster_key()) + "\n")
             _first_start(machine, config)
         elif machine.was_removed:
-            raise Conflict(f"this server was removed from its cluster; {_anew(machine, config)}")
+            raise Conflict(f"this server was removed from its cluster; {_reset_advice(machine, config)}")
         elif not _was_configured_by_init(machine):
             raise Conflict(
                 f"this machine already has an agent, configured in {machine.config_dir}; nothing was changed. "
@@ -98,21 +88,48 @@ def init(ctx: click.Context, /, folder: Path | None, no_ingress: bool, **options
             machine.start(config)
         elif not has_files(Path(config.data_dir, "server")):
             raise Conflict(
-                f"the data of this server is missing from {config.data_dir}; {_anew(machine, config)}"
+                f"the data of this server is missing from {config.data_dir}; {_reset_advice(machine, config)}"
             )
         else:
-            _set_up_before(console, machine, config, choices, "This machine has created its cluster already")
+            _report_existing_setup(
+                console, machine, config, choices, "This machine has created its cluster already"
+            )
             return
         with _ready(console, machine, config) as session:
             report = _open_cluster(session, machine, config)
-        text = machine.config_file.read_text().replace("bootstrap_expect = 1", "bootstrap_expect = 0")
-        replace_private_file(machine.config_file, text.encode(), sync=True)
-        machine.config_file.chmod(0o644)
+        _disable_bootstrap(machine)
         machine.finish()
     console.lines(report)
     _advise(console, config, config.bind_addr)
     if is_loopback(config.bind_addr):
         console.warn(f"no other machine can reach {config.bind_addr}")
+
+
+def _prepare_first_server(
+    console: Console, machine: Machine, choices: Choices, *, region: str, no_ingress: bool
+) -> AgentConfig:
+    """Configure and install the first server, and create the cluster key, without starting the agent."""
+    given = {"region": region, "server.bootstrap_expect": 1, **SECURE}
+    if not no_ingress and not choices.server_only:
+        given |= _ingress_settings(console)
+    if choices.advertise:
+        given[WILDCARD] = False
+    interface = configure.own_interface(choices.advertise)
+    config = configure.configure(
+        machine, "init", configure.settings_of(machine, choices, interface, given, is_server=True)
+    )
+    with configure.listening(config):
+        machine.install(config)
+    if not Path(config.key_file).exists():
+        machine.create(Path(config.key_file), key_text(Kind.CLUSTER, new_cluster_key()) + "\n")
+    return config
+
+
+def _disable_bootstrap(machine: Machine) -> None:
+    """Keep the server from founding a second cluster if it ever starts without its data."""
+    text = machine.config_file.read_text().replace("bootstrap_expect = 1", "bootstrap_expect = 0")
+    replace_private_file(machine.config_file, text.encode(), sync=True)
+    machine.config_file.chmod(0o644)
 
 
 def _was_configured_by_init(machine: Machine) -> bool:
@@ -134,14 +151,15 @@ def _open_cluster(session: Session, machine: Machine, config: AgentConfig) -> li
     try:
         secret = session.call(api.ACL_BOOTSTRAP).token.secret_id
     except InvalidInput:
-        # an interrupted run has had the first token
+        # an interrupted run has bootstrapped the ACLs already
         token = Token(name="cluster init", type=MANAGEMENT, global_=True)
         secret = session.call(api.TOKEN_PUT, acl_token=token).token.secret_id
     url = session.call(api.AGENT_HEALTH).api_urls[0]
     invitation = contexts.Invitation(
         (url,), secret, ca=root or "", server_name=api.SERVER_NAME if root else ""
     )
-    # not made current: the socket works without a quorum, and after a restore has replaced the token
+    # the new context is not selected, because the local socket also works without a quorum, and after
+    # a restore has replaced the token
     name = contexts.add(contexts_path(os.environ), "admin", invitation)
     if current := contexts.read(contexts_path(os.environ)).current:
         session.console.warn(
@@ -187,16 +205,7 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
         elif (refusal := _node_state_path(config) / "refused").exists():
             raise Conflict(refusal.read_text())
         elif _must_enrol_again(machine, config, joiner):
-            pool = joiner.offer().node_pool
-            if pool != config.client.node_pool:
-                raise Conflict(
-                    f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
-                )
-            _redeem(joiner, config)
-            configure.add_servers(machine, config, joiner.ticket.servers)
-            machine.reinstall(config)
-            machine.stop(config)
-            machine.start(config)
+            _enrol_again(machine, config, joiner)
         elif configure.add_servers(machine, config, joiner.ticket.servers):
             machine.reinstall(config)
             machine.restart(config)
@@ -204,7 +213,7 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
             machine.start(config)
         else:
             where = f", and stays in the pool {config.client.node_pool}" if config.client.enabled else ""
-            _set_up_before(
+            _report_existing_setup(
                 console, machine, config, choices, f"This machine has joined the cluster already{where}"
             )
             return
@@ -219,6 +228,20 @@ def join(ctx: click.Context, /, text: str, folder: Path | None, **options: Any) 
         console.line("It becomes a voter after ten healthy seconds; `encamp cluster status` shows that.")
     if server_count == 2:
         console.warn("add a third server soon: with two, the failure of either stops all changes")
+
+
+def _enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> None:
+    """Give an existing node a new key with the token, and restart its agent. Raises: Conflict."""
+    pool = joiner.offer().node_pool
+    if pool != config.client.node_pool:
+        raise Conflict(
+            f"the token is for the pool {pool}, and this node has node_pool = {config.client.node_pool}"
+        )
+    _redeem(joiner, config)
+    configure.add_servers(machine, config, joiner.ticket.servers)
+    machine.reinstall(config)
+    machine.stop(config)
+    machine.start(config)
 
 
 def _ingress_settings(console: Console) -> dict[str, Any]:
@@ -290,7 +313,7 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
         raise Conflict(
             f"{config.key_file} belongs to another cluster, and keys are never overwritten; move it away"
         )
-    # before the check of the ports, which a firewall fails
+    # the advice comes first, because it may name the firewall that makes the port check fail
     _advise(console, config, interface.address)
     if is_server:
         joiner.check_ports(config)
@@ -334,10 +357,24 @@ def _is_same_cluster(config: AgentConfig, joiner: Joiner) -> bool:
 
 def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> bool:
     """Whether this is a node of the token's cluster whose key was revoked or lost. Raises: Conflict."""
+    _require_matching_token(machine, config, joiner)
+    if config.server.enabled:
+        if machine.is_unfinished:
+            return False
+        if not has_files(Path(config.data_dir, "server")) or not _member_ids(config, joiner):
+            raise Conflict(
+                f"this server was removed from the cluster, or has lost its data; {_reset_advice(machine, config)}"
+            )
+        return False
+    return not _is_node_key_accepted(config, joiner)
+
+
+def _require_matching_token(machine: Machine, config: AgentConfig, joiner: Joiner) -> None:
+    """Raise Conflict unless the token is for the cluster and the role that this machine already has."""
     role = "server" if config.server.enabled else "node"
     if not _is_same_cluster(config, joiner):
         lines = [
-            f"the keys of this {role} are outdated, or those of another cluster; {_anew(machine, config)}"
+            f"the keys of this {role} are outdated, or those of another cluster; {_reset_advice(machine, config)}"
         ]
         if role == "node" and config.key_file:
             lines += [
@@ -347,26 +384,22 @@ def _must_enrol_again(machine: Machine, config: AgentConfig, joiner: Joiner) -> 
         raise Conflict("\n".join(lines))
     if role != joiner.ticket.role:
         raise Conflict(
-            f"this machine is a {role}, and the token is for a {joiner.ticket.role}; {_anew(machine, config)}"
+            f"this machine is a {role}, and the token is for a {joiner.ticket.role}; {_reset_advice(machine, config)}"
         )
-    if role == "server":
-        if machine.is_unfinished:
-            return False
-        if not has_files(Path(config.data_dir, "server")) or not _member_ids(config, joiner):
-            raise Conflict(
-                f"this server was removed from the cluster, or has lost its data; {_anew(machine, config)}"
-            )
-        return False
+
+
+def _is_node_key_accepted(config: AgentConfig, joiner: Joiner) -> bool:
+    """Whether this node still has its key, and the servers accept a call with it."""
     with suppress(PermissionDenied, FileNotFoundError):
         keys = read_keys(Path(config.data_dir, OWN_KEY)).agent
         as_node = Joiner(joiner.ticket, keys[0] if keys else b"")
         node = load_identity(_node_state_path(config))
         as_node.call(api.KEY_ENROL, key=as_node.public, node_id=node.node_id)
-        return False
-    return True
+        return True
+    return False
 
 
-def _anew(machine: Machine, config: AgentConfig) -> str:
+def _reset_advice(machine: Machine, config: AgentConfig) -> str:
     return (
         f"nothing was changed. To start anew, drain and stop the agent, and move {machine.config_dir} and "
         f"{config.data_dir}, which holds its volumes, away; or delete both with `encamp uninstall -purge "
@@ -388,7 +421,10 @@ def _member_ids(config: AgentConfig, joiner: Joiner) -> list[str]:
 
 
 def _first_start(machine: Machine, config: AgentConfig, joiner: Joiner | None = None) -> None:
-    """Undo the setup if the agent exits, unless it has got allocations, or the cluster cannot remove its server."""
+    """Start the agent for the first time, and undo the setup if it exits. Raises: StartFailed.
+
+    The setup stays if the node already has allocations, or if removing a joining server from Raft fails.
+    """
     try:
         machine.start(config)
     except StartFailed:
@@ -431,7 +467,7 @@ def _ready(console: Console, machine: Machine, config: AgentConfig) -> Iterator[
         connection.close()
 
 
-def _set_up_before(
+def _report_existing_setup(
     console: Console, machine: Machine, config: AgentConfig, choices: Choices, what: str
 ) -> None:
     """Report that the machine is set up already. After an uninstallation that kept the data, start it again."""

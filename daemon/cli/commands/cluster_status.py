@@ -54,7 +54,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
     try:
         facts = Facts(time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=False).servers)
     except _FAILURES as error:
-        # the advice for a lost quorum would split the cluster
+        # a removed server has no leader either, but recovering its quorum would split the cluster
         if REMOVED in error.message:
             raise
         facts = Facts(
@@ -68,19 +68,9 @@ def _gather(session: Session, *, everything: bool) -> Facts:
     if not facts.has_leader:
         return facts
     facts.nodes = [node for page in session.pages(NODE_LIST) for node in page.nodes]
-    # by name and host: the node of a server has been examined with it
-    servers = {(server.name, server.address.rpartition(":")[0].strip("[]")) for server in facts.servers}
-    others = [
-        node for node in facts.nodes if node.status == "ready" and (node.name, node.address) not in servers
-    ]
-    until = time.monotonic() + _NODES_S
-    for node in random.sample(others, len(others)):
-        if everything or time.monotonic() < until:
-            _examine(session, facts, node.id, node.name, is_server=False)
-        else:
-            facts.skipped += 1
+    _examine_nodes(session, facts, everything=everything)
     facts.volumes = [each for page in session.pages(VOLUME_LIST, namespace="*") for each in page.volumes]
-    # older servers have none of these
+    # older servers do not offer these operations
     with suppress(Unavailable):
         facts.ca_expires_ns = session.call(HTTPS_ROOT).root_expires_ns
         facts.targets = session.call(TARGET_LIST).targets
@@ -91,6 +81,21 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts.alerts = [each for page in session.pages(ALERT_LIST, namespace="*") for each in page.alerts]
         facts.spreads = session.call(REBALANCE_UNMET_SPREADS, namespace="*")
     return facts
+
+
+def _examine_nodes(session: Session, facts: Facts, *, everything: bool) -> None:
+    """Examine the ready nodes in random order: all of them, or as many as `_NODES_S` allows."""
+    # a node with the name and host of a server was examined together with that server
+    servers = {(server.name, server.address.rpartition(":")[0].strip("[]")) for server in facts.servers}
+    others = [
+        node for node in facts.nodes if node.status == "ready" and (node.name, node.address) not in servers
+    ]
+    until = time.monotonic() + _NODES_S
+    for node in random.sample(others, len(others)):
+        if everything or time.monotonic() < until:
+            _examine(session, facts, node.id, node.name, is_server=False)
+        else:
+            facts.skipped += 1
 
 
 def _examine(session: Session, facts: Facts, id_: str, name: str, *, is_server: bool) -> None:

@@ -25,7 +25,7 @@ _REGISTER_S = 170.0
 
 
 def _routes(session: Session, name: str = "") -> list[api.RouteStatus]:
-    """Those of a host name, or the one that gets the requests for a URL. Raises: NotFound."""
+    """The routes of a host name, or the one route that serves a URL; all without `name`. Raises: NotFound."""
     address, slash, path = name.lower().rpartition("://")[2].partition("/")
     host = address.partition(":")[0]
     found = list(session.call(api.ROUTE_LIST, host=host, namespace=session.settings.namespace or "*").routes)
@@ -153,7 +153,7 @@ def acme(
             "Certificates are no longer ordered. Those that exist are used until they expire."
         )
         return
-    # a change of the address must not move a private cluster to a public authority
+    # keep the current directory, so that changing only -email does not switch to Let's Encrypt
     known = session.call(api.INGRESS_STATUS).acme or AcmeSettings(directory=_LETS_ENCRYPT)
     if directory and directory != known.directory:
         known = AcmeSettings(directory=directory)

@@ -131,7 +131,7 @@ def confirm(session: Session, volume: str) -> None:
 @_detach_option
 @with_session
 def restore(
-    session: Session, /, volume: str, job: str, lost: bool, with_linked: bool, detach: bool, **wishes: Any
+    session: Session, /, volume: str, job: str, lost: bool, with_linked: bool, detach: bool, **options: Any
 ) -> None:
     """Restore backups into new directories, and restart the jobs with them.
 
@@ -140,31 +140,17 @@ def restore(
     """
     if [bool(volume), bool(job), lost].count(True) != 1:
         raise InvalidInput("specify either a volume, -job or -lost")
-    if wishes["excluded"] and not job:
-        raise InvalidInput("-exclude needs -job")
-    if wishes["snapshot"] == "":
-        # as from an unset shell variable; 0.4 has accepted it
-        session.console.warn("-snapshot is empty, so the newest snapshot is restored")
-    wishes["snapshot"] = wishes["snapshot"] or ""
-    if wishes["snapshot"] and (lost or wishes["cluster"]):
-        raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
-    if lost and not wishes["force"]:
-        raise InvalidInput(
-            "the lost nodes may have newer data, and may still write; power them off, and add -force"
-        )
-    if wishes["force"]:
-        session.console.warn(
-            "if the volume's old machine still has power, switch it off: its job may go on writing there"
-        )
-    begin = partial(session.call, api.VOLUME_RESTORE, with_companions=not volume, **wishes)
+    _check_restore_options(session, options, job=job, lost=lost)
+    options["snapshot"] = options["snapshot"] or ""
+    begin = partial(session.call, api.VOLUME_RESTORE, with_companions=not volume, **options)
     if lost:
         _restore_lost(session, begin, detach=detach)
         return
     if job:
-        if wishes["force"]:
-            _await_verdicts(session, session.namespace)
+        if options["force"]:
+            _await_node_statuses(session, session.namespace)
         own = _of_job(session, job)
-        volumes = _with_snapshot(session, _without(own, wishes["excluded"]), wishes["snapshot"])
+        volumes = _with_snapshot(session, _without(own, options["excluded"]), options["snapshot"])
         if not with_linked:
             _require_unlinked(session, job, own)
         _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
@@ -177,6 +163,25 @@ def restore(
     follow(session, volume, detach=detach)
 
 
+def _check_restore_options(session: Session, options: dict[str, Any], *, job: str, lost: bool) -> None:
+    """Refuse options that do not go together, and warn of risky ones. Raises: InvalidInput."""
+    if options["excluded"] and not job:
+        raise InvalidInput("-exclude needs -job")
+    if options["snapshot"] == "":
+        # probably an unset shell variable; not an error, because version 0.4 accepted it
+        session.console.warn("-snapshot is empty, so the newest snapshot is restored")
+    if options["snapshot"] and (lost or options["cluster"]):
+        raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
+    if lost and not options["force"]:
+        raise InvalidInput(
+            "the lost nodes may have newer data, and may still write; power them off, and add -force"
+        )
+    if options["force"]:
+        session.console.warn(
+            "if the volume's old machine still has power, switch it off: its job may go on writing there"
+        )
+
+
 def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
     pages = session.pages(VOLUME_SUMMARIES, namespace=namespace, allow_stale=False)
     found = (each for page in pages for each in page.summaries)
@@ -184,7 +189,7 @@ def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
 
 
 def _of_job(session: Session, job: str) -> list[DynamicVolume]:
-    """Its volumes that have a `backup` block. Raises: NotFound."""
+    """The volumes that the job writes to and that have a `backup` block. Raises: NotFound."""
     volumes = [each.volume for each in _summaries(session, session.namespace) if job in each.writers]
     if not any(each.backup for each in volumes):
         raise NotFound(
@@ -224,14 +229,14 @@ def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str
 
 def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list[DynamicVolume]:
     """One volume of each set that is backed up together, preferably one with `stop_tasks`."""
-    firsts = []
+    representatives = []
     covered: set[tuple[str, str, str]] = set()
     for volume in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
         if volume.key not in covered:
-            firsts.append(volume)
+            representatives.append(volume)
             others = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).backed_up_with
             covered.update((volume.namespace, name, volume.node_id) for name in others)
-    return firsts
+    return representatives
 
 
 def _in_turn(
@@ -254,7 +259,7 @@ def _in_turn(
         raise Conflict("\n".join(failures))
 
 
-def _await_verdicts(session: Session, namespace: str) -> None:
+def _await_node_statuses(session: Session, namespace: str) -> None:
     """Wait until each volume's node is known to be up or down. In a restored state, all count as ready at first."""
     until_s = time.monotonic() + _UNHEARD_S
     with session.console.patience("the silent nodes to return, or to be marked as down"):
@@ -267,7 +272,7 @@ def _await_verdicts(session: Session, namespace: str) -> None:
 
 
 def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
-    _await_verdicts(session, "*")
+    _await_node_statuses(session, "*")
     volumes = [each.volume for each in _summaries(session, "*") if each.is_lost]
     if not volumes:
         session.console.line("No volume is on a node that is down or gone.")
@@ -277,5 +282,5 @@ def _restore_lost(session: Session, begin: Callable[..., object], *, detach: boo
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "
             "without that data, use `encamp volume delete -force`, and create them again"
         )
-    firsts = _one_of_each_set(session, (each for each in volumes if each.backup))
-    _in_turn(session, firsts, begin, detach=detach, failures=failures)
+    representatives = _one_of_each_set(session, (each for each in volumes if each.backup))
+    _in_turn(session, representatives, begin, detach=detach, failures=failures)

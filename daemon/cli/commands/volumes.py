@@ -153,7 +153,7 @@ def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> 
 
 
 def _warn_of_backups(session: Session, new: DynamicVolume, namespace: str) -> None:
-    with suppress(EncampError):  # older servers have none, and the token may not see them
+    with suppress(EncampError):  # older servers have no backups, and the token may not list them
         pages = session.pages(REPOSITORY_LIST, namespace=namespace, prefix=new.name)
         if any(row.volume_name == new.name and row.snapshots for page in pages for row in page.repositories):
             session.console.warn(
@@ -189,22 +189,25 @@ def put_host_volume(
         return
     volume = await_node(session, wanted.id, namespace, UNFILLED)
     if volume.state in (READY, UNFILLED):
-        if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
-            session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
-        place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
-        session.console.progress(
-            [f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.']
-        )
-        if volume.backup:
-            problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
-            if problem:
-                session.console.warn(f'volume "{volume.name}": {clean(problem)}')
+        _report_ready(session, volume, namespace)
         return
     if is_new:
-        # a record of what was never made would keep the name from the next try
+        # delete the record of the failed volume, so that its name is free for the next attempt
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
     state = "was not created" if is_new else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
+
+
+def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> None:
+    """Print where the volume is, with any warnings about its file system and its backups."""
+    if volume.identity and not is_stable(volume.identity) and not volume.plugin_id:
+        session.console.warn(f'volume "{volume.name}": {view.weak_identity(volume)}')
+    place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
+    session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is {volume.state} on {place}.'])
+    if volume.backup:
+        problem = session.call(VOLUME_GET, id=volume.id, namespace=namespace).backup_problem
+        if problem:
+            session.console.warn(f'volume "{volume.name}": {clean(problem)}')
 
 
 @command("list", example="encamp volume list\nencamp volume list -node 4d2f")
@@ -221,7 +224,7 @@ def list_(session: Session, node: str, kind: str | None, verbose: bool, as_json:
 
 
 def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json: bool) -> None:
-    """Without -type, a type that the caller cannot list is left out."""
+    """Print the host and CSI volumes. Without -type, a type that the caller cannot list is left out."""
     csi_volumes = []
     if kind != "host":
         try:
@@ -311,6 +314,7 @@ def delete(session: Session, volume: str, force: bool, kind: str | None, detach:
         session.console.line(f'Volume "{found.name}" is being deleted.')
         return
     with suppress(NotFound):
+        # a successful deletion ends this wait with NotFound
         why = clean(await_node(session, found.id, session.namespace).state_description)
         raise Conflict(
             f'volume "{found.name}" is not deleted yet: {why}; its node will retry, or -force deregisters it'

@@ -80,7 +80,10 @@ class DrainMoves:
         self._unmoved: set[str] = set()
 
     def news(self, node: Node) -> Iterator[str]:
-        """The messages since the last call."""
+        """A line for each volume whose move has changed since the last call, and a progress line every 10 s.
+
+        Also records which moves have failed, for `conclude`.
+        """
         if node.drain_strategy is not None and node.drain_strategy.move_volumes:
             self._began_ns = node.drain_strategy.started_at_ns
         if self._began_ns is None:
@@ -161,28 +164,28 @@ def await_node(session: Session, volume_id: str, namespace: str, wanted: str = R
 def follow(session: Session, name: str, *, detach: bool, namespace: str = "") -> None:
     """Follow the operation that has just begun. Raises: Conflict, if it fails."""
     namespace = namespace or session.namespace
-    initial = _changed(session, namespace, name, 0)
+    initial = _await_change(session, namespace, name, 0)
     volume = initial.volume
-    first = volume.operation
-    assert first is not None
-    what = f'{first.kind} of volume "{volume.name}"'
+    followed = volume.operation
+    assert followed is not None
+    what = f'{followed.kind} of volume "{volume.name}"'
     if detach:
         session.console.line(f"The {what} has begun; `encamp volume status {name}` shows its progress.")
         return
     if initial.companions:
-        verb = {MOVE: "move", BACKUP: "are backed up"}.get(first.kind, "are restored")
+        verb = {MOVE: "move", BACKUP: "are backed up"}.get(followed.kind, "are restored")
         session.console.progress([f"These volumes {verb} with it: {', '.join(initial.companions)}"])
     with Meter() as meter:
         try:
-            latest = _show_steps(session, meter, namespace, initial, first.id)
+            latest = _show_steps(session, meter, namespace, initial, followed.id)
         except KeyboardInterrupt:
             session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` stops it.")
             raise
     operation = latest.volume.operation
-    if operation is not None and operation.id != first.id and operation.previous is not None:
+    if operation is not None and operation.id != followed.id and operation.previous is not None:
         # another operation has begun, and carries the result of the one before it
-        operation = replace(first, **asdict(operation.previous))
-    if operation is None or operation.id != first.id:
+        operation = replace(followed, **asdict(operation.previous))
+    if operation is None or operation.id != followed.id:
         raise Conflict(
             f"the result of the {what} is unknown, because other operations have followed it; see `encamp volume "
             f"status {name}`"
@@ -190,7 +193,7 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
     if operation.error:
         raise Conflict(f"the {what} failed, and its data is unchanged: {clean(operation.error)}")
     _report_success(session, initial, latest, operation)
-    if {Step.STOP, Step.PAUSED_BACKUP} & set(first.steps):
+    if {Step.STOP, Step.PAUSED_BACKUP} & set(followed.steps):
         await_users(session, initial.allocations)
 
 
@@ -210,7 +213,7 @@ def _show_steps(
             shown_step = step
             session.console.progress([f"==> {STEPS[step].capitalize()}"])
         meter.show(amount(latest))
-        latest = _changed(session, namespace, initial.volume.id, latest.index)
+        latest = _await_change(session, namespace, initial.volume.id, latest.index)
 
 
 def _report_success(
@@ -231,6 +234,11 @@ def _report_success(
                 "The other volumes leave superseded copies too; `encamp volume list` shows them."
             )
         return
+    _report_retention(session, initial, latest)
+
+
+def _report_retention(session: Session, initial: VolumeResponse, latest: VolumeResponse) -> None:
+    """After a backup, print which old snapshots were removed, and warn of volumes that have shrunk."""
     if initial.repository and latest.repository and not lost(latest.repository):
         removed = [each for each in initial.repository.snapshots if each not in latest.repository.snapshots]
         if removed and len(latest.repository.snapshots) < SNAPSHOTS_LISTED:
@@ -264,7 +272,7 @@ def _result(latest: VolumeResponse, operation: VolumeOperation, node: str) -> li
     return lines
 
 
-def _changed(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
+def _await_change(session: Session, namespace: str, name: str, index: int) -> VolumeResponse:
     """The volume once it has changed after `index`, or after half a second. Retries during an outage."""
     until_s = time.monotonic() + _OUTAGE_S
     while True:

@@ -52,7 +52,7 @@ def await_users(session: Session, before: Sequence[Allocation]) -> None:
 
 
 def _successors(session: Session, allocs: Sequence[Allocation]) -> list[Allocation]:
-    """Each one as it is now, or the newest of its name if it has ended."""
+    """The current version of each allocation or, if it has ended, the newest allocation with its name."""
     successors = []
     for alloc in allocs:
         pages = session.pages(ALLOC_LIST, job=alloc.job_id, namespace=alloc.namespace, allow_stale=False)
@@ -79,7 +79,7 @@ def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s:
         running_since_s.pop(alloc.id, None)
         return False
     if alloc.id in earlier_starts:
-        # the servers may not have heard of a short pause yet
+        # a paused allocation may still be reported as running, so only a new start time proves its return
         return _started_ns(alloc) != earlier_starts[alloc.id]
     now_s = time.monotonic()
     return alloc.is_healthy or now_s - running_since_s.setdefault(alloc.id, now_s) >= _PROOF_S

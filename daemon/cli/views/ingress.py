@@ -100,10 +100,12 @@ def route(shown: RouteStatus, now_ns: int) -> Report:
 
 
 def usage(found: RouteUsageResponse, width: int) -> Report:
-    report, points = missing(found.missing), found.points
+    report = missing(found.missing)
+    points = found.points
     period = f"{iso(found.since * NS_PER_S)} to {iso(found.until * NS_PER_S)}"
     if not (count := sum(each.count for each in points)):
         return [*report, f"No requests from {period}"]
+    # `errors` and `requests` are rates, whereas `count` is the number of requests in a step
     failed = sum(each.count * each.errors / each.requests for each in points if each.requests)
     latency = sum(each.count * each.latency for each in points) / count
     slowest = max(each.latency_peak for each in points)
@@ -115,7 +117,9 @@ def usage(found: RouteUsageResponse, width: int) -> Report:
     ):
         values = [Value(each.time, value, value) for each in points if (value := getattr(each, name.lower()))]
         draw = partial(chart, values, Window(found.since, found.until, found.step), (), unit.format, style)
-        report += ["", Spans(title(name), f"  {legend}"), *([Drawing(draw, width)] if values else [])]
+        report += ["", Spans(title(name), f"  {legend}")]
+        if values:
+            report.append(Drawing(draw, width))
     return report
 
 

@@ -170,24 +170,24 @@ def repositories(rows: Sequence[BackupRepository], now_ns: int) -> Report:
 def snapshots(rows: Sequence[BackupRepository], writer: BackupWriter | None, now_ns: int) -> Report:
     """The table of `volume backups NAME`."""
     found = [
-        (each, cluster, row)
-        for row in rows
-        for cluster, own in by_writer(row.listed, writer).items()
-        for each in own
+        (snapshot, cluster, repository)
+        for repository in rows
+        for cluster, written in by_writer(repository.listed, writer).items()
+        for snapshot in written
     ]
     cells = [
         (
-            each.id,
-            iso(each.time_ns),
-            age(each.time_ns, now_ns),
-            row.target,
-            short(row.volume_id),
-            "-" if each.size_bytes is None else size(each.size_bytes),
-            "-" if each.files is None else str(each.files),
+            snapshot.id,
+            iso(snapshot.time_ns),
+            age(snapshot.time_ns, now_ns),
+            repository.target,
+            short(repository.volume_id),
+            "-" if snapshot.size_bytes is None else size(snapshot.size_bytes),
+            "-" if snapshot.files is None else str(snapshot.files),
             f"{cluster} (this one)" if writer and cluster == writer.id else cluster,
-            _method(each),
+            _method(snapshot),
         )
-        for each, cluster, row in sorted(found, key=lambda item: item[0].time_ns)
+        for snapshot, cluster, repository in sorted(found, key=lambda item: item[0].time_ns)
     ]
     header = ("Snapshot", "Time", "Age", "Target", "Volume ID", "Size", "Files", "Cluster", "Method")
     return [*(table(header, cells) if cells else ["No backups"]), *_failures(rows)]

@@ -59,7 +59,7 @@ async def volume(exchange: Exchange) -> dict[str, Any]:
     }
 
 
-async def _outcome(exchange: Exchange, namespace: str, volume_id: str) -> DynamicVolume:
+async def _await_node(exchange: Exchange, namespace: str, volume_id: str) -> DynamicVolume:
     """The volume when its node has reported, or after NODE_S. Raises: NotFound; PermissionDenied."""
     query = exchange.request(
         api.VOLUME_GET, id=volume_id, namespace=namespace, allow_stale=False, min_query_index=0
@@ -89,7 +89,8 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
     if not isinstance(sent, dict):
         raise HttpError(400, "missing volume definition")
     wanted = wanted_volume(sent, exchange.warnings, register=register)
-    is_new, namespace = not wanted.id, wanted.namespace or exchange.query.get("namespace") or "default"
+    is_new = not wanted.id
+    namespace = wanted.namespace or exchange.query.get("namespace") or "default"
     wanted = replace(wanted, id=wanted.id or str(uuid.uuid4()), namespace=namespace)
     await exchange.ask(
         api.VOLUME_PUT,
@@ -98,10 +99,10 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
         keeps_backup="backup" not in map(str.lower, sent),
         namespace=namespace,
     )
-    found = await _outcome(exchange, namespace, wanted.id)
+    found = await _await_node(exchange, namespace, wanted.id)
     if found.state_description:
         if is_new:
-            # a record of what was never made would keep the name from the next try
+            # delete the record of the failed volume, so that its name is free for the next attempt
             with suppress(PermissionDenied):
                 await exchange.ask(api.VOLUME_DELETE, id=found.id, force=True, namespace=namespace)
         raise HttpError(500, f'volume "{found.name}" is not ready: {found.state_description}')
@@ -113,7 +114,7 @@ async def delete(exchange: Exchange) -> dict[str, Any]:
     """Delete a host volume with its data; with `force`, only forget it. The response waits for its node."""
     answer = await exchange.ask(api.VOLUME_DELETE, id=exchange.path["id"], force=exchange.flag("force"))
     with suppress(NotFound, PermissionDenied):
-        left = await _outcome(exchange, exchange.query.get("namespace", ""), exchange.path["id"])
+        left = await _await_node(exchange, exchange.query.get("namespace", ""), exchange.path["id"])
         if left.state_description:
             raise HttpError(500, f'volume "{left.name}" was not deleted: {left.state_description}')
     return {"Index": answer.index}

@@ -51,13 +51,15 @@ def check_volume(volume: DynamicVolume) -> list[Problem]:
     if volume.plugin_id:
         _check_created(volume, report)
     else:
-        path = volume.host_path
-        is_plain = path.startswith("/") and path.isprintable() and posixpath.normpath(path) == path
-        report.need(is_plain, "host_path", "host_path must be the absolute path of a directory on the node")
-        report.need(
-            bool(volume.node_id), "node_id", "node_id is missing", "`encamp node status` lists the nodes"
-        )
+        _check_registered(volume, report)
     return report.problems
+
+
+def _check_registered(volume: DynamicVolume, report: Report) -> None:
+    path = volume.host_path
+    is_plain = path.startswith("/") and path.isprintable() and posixpath.normpath(path) == path
+    report.need(is_plain, "host_path", "host_path must be the absolute path of a directory on the node")
+    report.need(bool(volume.node_id), "node_id", "node_id is missing", "`encamp node status` lists the nodes")
 
 
 def _check_created(volume: DynamicVolume, report: Report) -> None:
@@ -92,13 +94,11 @@ def _check_backup(policy: BackupPolicy, report: Report) -> None:
     report.need(
         bool(policy.target), "target", "a backup needs a target", "`encamp backup-target list` lists them"
     )
-    if policy.cron and (problem := cron.spec_problem(policy.cron)):
+    if not policy.cron:
+        report.warn("cron", "without cron, only `encamp volume backup` takes backups")
+    elif problem := cron.spec_problem(policy.cron):
         report.error("cron", problem)
-    elif (
-        doubt := cron.spec_doubt(policy.cron)
-        if policy.cron
-        else "without cron, only `encamp volume backup` takes backups"
-    ):
+    elif doubt := cron.spec_doubt(policy.cron):
         report.warn("cron", doubt)
     if problem := cron.zone_problem(policy.time_zone):
         report.error("time_zone", problem)

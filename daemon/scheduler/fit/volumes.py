@@ -61,29 +61,36 @@ class GroupVolumes:
 
     def by_one(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
-        if self._bindings and self._bound_indexes(group) and not self._of_whole(group):
+        if self._bindings and self._bound_indexes(group) and not self._group_bindings(group):
             return True
         return any(each.per_alloc or each.sticky or each.type == "csi" for each in group.volumes.values())
 
     def _bound_indexes(self, group: TaskGroup) -> dict[int, list[Binding]]:
         """By allocation index, the bindings that exclude more nodes than the group's other checks do."""
         if group.name not in self._bound:
-            found = self._bound[group.name] = {}
-            for each in bindings_in_force(self.job, group, self._bindings):
-                is_required = each.volume not in ("", anonymous_name(self.job.id, group.name))
-                is_only = len(self._named.get(each.volume, ())) == 1 and not self._static(each.volume).any()
-                if each.index < group.count and not (is_required and is_only):
-                    found.setdefault(each.index, []).append(each)
+            by_index = self._bound[group.name] = {}
+            for binding in bindings_in_force(self.job, group, self._bindings):
+                if not self._is_redundant(group, binding) and binding.index < group.count:
+                    by_index.setdefault(binding.index, []).append(binding)
         return self._bound[group.name]
 
-    def _of_whole(self, group: TaskGroup) -> list[Binding]:
+    def _is_redundant(self, group: TaskGroup, binding: Binding) -> bool:
+        """Whether the group needs the binding's volume in any case, and only one node has a volume of that name."""
+        name = binding.volume
+        is_to_host_paths = not name
+        is_required = not is_to_host_paths and name != anonymous_name(self.job.id, group.name)
+        is_unique = len(self._named.get(name, ())) == 1 and not self._static(name).any()
+        return is_required and is_unique
+
+    def _group_bindings(self, group: TaskGroup) -> list[Binding]:
         """The bindings that apply to all allocations of the group."""
         if not self._bindings or not (self.job.colocate or group.count == 1):
             return []
-        found = (each for same in self._bound_indexes(group).values() for each in same)
-        return list({(each.volume, each.node_id): each for each in found}.values())
+        bindings = (binding for of_index in self._bound_indexes(group).values() for binding in of_index)
+        one_per_place = {(binding.volume, binding.node_id): binding for binding in bindings}
+        return list(one_per_place.values())
 
-    def _at(self, binding: Binding) -> Check:
+    def _binding_check(self, binding: Binding) -> Check:
         """The check that only the node of a binding passes."""
         mask = np.zeros(self.fleet.length, dtype=np.bool_)
         row = self.fleet.row_of.get(binding.node_id, -1)
@@ -106,7 +113,7 @@ class GroupVolumes:
 
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""
-        found = [*map(self._at, self._of_whole(group))]
+        found = [*map(self._binding_check, self._group_bindings(group))]
         if group.keep_anonymous_volumes:
             found += self._unready(anonymous_name(self.job.id, group.name))
         is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
@@ -115,7 +122,7 @@ class GroupVolumes:
                 if is_system:
                     found.extend(self._fallback(group, request, 0))
             elif request.per_alloc:
-                found.append(self._any_of(request, group.count))
+                found.append(self._any_index_check(request, group.count))
             else:
                 found.extend(self._checks(group, request, source_of(request, 0)))
         if is_system and self._csi is not None:
@@ -125,8 +132,8 @@ class GroupVolumes:
     def own(self, group: TaskGroup, index: int, previous: Allocation | None) -> list[Check]:
         """The additional checks for the allocation with that number, which replaces `previous`."""
         found = []
-        if not self._of_whole(group):
-            found = [self._at(binding) for binding in self._bound_indexes(group).get(index, ())]
+        if not self._group_bindings(group):
+            found = [self._binding_check(binding) for binding in self._bound_indexes(group).get(index, ())]
         for request in group.volumes.values():
             source = source_of(request, index)
             if request.type == "csi":
@@ -134,7 +141,7 @@ class GroupVolumes:
             elif request.per_alloc:
                 found.extend(self._checks(group, request, source))
             if request.sticky:
-                wanted = {claim.volume_id for claim in self._wanted(group, source, previous)}
+                wanted = {claim.volume_id for claim in self._claims_to_meet(group, source, previous)}
                 if wanted:
                     mask = self._rows(source, partial(_is_one_of, wanted))
                     reason = f'claimed sticky volume "{source}" is elsewhere'
@@ -149,12 +156,13 @@ class GroupVolumes:
         if self._csi is not None and source in self._csi.volumes:
             return []
         checks = self._checks(group, request, source)
-        if checks[0].mask.any() and self.job.may_use_host_volume(source):
+        has_host_volume = checks[0].mask
+        if has_host_volume.any() and self.job.may_use_host_volume(source):
             return checks
         remedy = f'create the CSI volume "{source}" with `encamp volume create`'
         if self.job.may_use_host_volume(source):
             remedy += ", or a host volume of that name"
-        return [Check("csi", f'missing CSI volume "{source}"', np.zeros_like(checks[0].mask), remedy)]
+        return [Check("csi", f'missing CSI volume "{source}"', np.zeros_like(has_host_volume), remedy)]
 
     def took(self, group: TaskGroup, alloc: Allocation, previous: Allocation | None) -> None:
         """Note that the plan has placed the allocation, and which claims it meets."""
@@ -165,21 +173,25 @@ class GroupVolumes:
                 continue
             source = source_of(request, alloc.index)
             here = {volume.id for volume in self._named.get(source, ()) if volume.node_id == alloc.node_id}
-            for claim in self._wanted(group, source, previous):
+            for claim in self._claims_to_meet(group, source, previous):
                 if claim.volume_id in here:
                     self._claims.remove(claim)
                     if claim in self._unmet:
                         self._unmet.remove(claim)
                     break
 
-    def _wanted(self, group: TaskGroup, source: str, previous: Allocation | None) -> list[VolumeClaim]:
+    def _claims_to_meet(
+        self, group: TaskGroup, source: str, previous: Allocation | None
+    ) -> list[VolumeClaim]:
         """The next allocation must meet one of these claims: its predecessor's, or else any unmet one."""
         ids = {volume.id for volume in self._named.get(source, ())}
         before = previous.id if previous is not None else ""
-        own = [claim for claim in self._of(group, ids, self._claims) if claim.alloc_id == before]
-        return own or list(self._of(group, ids, self._unmet))
+        own = [claim for claim in self._claims_on(group, ids, self._claims) if claim.alloc_id == before]
+        return own or list(self._claims_on(group, ids, self._unmet))
 
-    def _of(self, group: TaskGroup, ids: set[str], claims: Sequence[VolumeClaim]) -> Iterator[VolumeClaim]:
+    def _claims_on(
+        self, group: TaskGroup, ids: set[str], claims: Sequence[VolumeClaim]
+    ) -> Iterator[VolumeClaim]:
         return (claim for claim in claims if claim.task_group == group.name and claim.volume_id in ids)
 
     def _static(self, source: str) -> Mask:
@@ -198,7 +210,8 @@ class GroupVolumes:
         """The checks that exclude the nodes whose dynamic volume of this name is not ready."""
         found = []
         for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
-            # the system scheduler stops what runs on an infeasible node, but that is for the operation to decide
+            # a node that already runs this system job stays feasible. Otherwise the scheduler would stop the
+            # allocation, which only the volume operation may do
             is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
             busy = {each.node_id for each in self._allocs if is_system and not each.terminal}
             ids = {
@@ -209,7 +222,8 @@ class GroupVolumes:
             found.append(Check(kind, f'host volume "{source}" is {words}', mask, source))
         return found
 
-    def _any_of(self, request: VolumeRequest, count: int) -> Check:
+    def _any_index_check(self, request: VolumeRequest, count: int) -> Check:
+        """The check that a node has the volume of at least one index of a `per_alloc` request."""
         mask = np.zeros(self.fleet.length, dtype=np.bool_)
         for index in range(count):
             source = source_of(request, index)
@@ -230,25 +244,25 @@ class GroupVolumes:
                 Check("volume_elsewhere", checks[0].reason, checks[0].mask, f'"{source}" on {node}{others}')
             ]
 
-        def unless(kind: str, reason: str, bad: Mask) -> None:
+        def exclude(kind: str, reason: str, bad: Mask) -> None:
             if bad.any():
                 checks.append(Check(kind, reason, ~bad, source))
 
         if not request.read_only:
             locked = holding(self.fleet, self.fleet.column(f"volume.{source}"), {str(VOLUME_READ_ONLY)})
-            unless("volume_access", f'host volume "{source}" is read-only', locked)
+            exclude("volume_access", f'host volume "{source}" is read-only', locked)
         if request.sticky:
-            unless("volume_sticky", f'host volume "{source}" is static, not for sticky use', static)
+            exclude("volume_sticky", f'host volume "{source}" is static, not for sticky use', static)
         if dynamic.any():
             key = (self.job.namespace, self.job.id, group.name)
             checks += self._unready(source)
             access, attachment = modes(request)
             unfit = self._rows(source, lambda volume: not volume.offers(request))
-            unless(
+            exclude(
                 "volume_mode", f'host volume "{source}" is not for {access}, {attachment}', unfit & dynamic
             )
             busy = self._rows(source, lambda volume: shut_out(request, key, self.writers.get(volume.id, ())))
-            unless("volume_writer", f'host volume "{source}" has another writer', busy & dynamic)
+            exclude("volume_writer", f'host volume "{source}" has another writer', busy & dynamic)
         return checks
 
 

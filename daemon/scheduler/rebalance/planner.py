@@ -23,5 +23,6 @@ def plan_rebalance(
     if not is_automatic:
         shorten(search)
     if len(search.steps) > len(search.moves):
+        # some steps were merged into one move, so the original order may no longer fit
         search.reorder()
     return search.result()

@@ -32,6 +32,9 @@ from daemon.state.commands.alerts import (
     SilencePut,
 )
 
+#: the key of the only row in the table `uptime`.
+_UPTIME_KEY = ""
+
 
 @applies(NotifierPut)
 def apply_put(draft: Draft, command: NotifierPut) -> None:
@@ -52,7 +55,7 @@ def apply_delete(draft: Draft, command: NotifierDelete) -> None:
     reported = draft.tables.reported
     draft.remove(draft.tables.notifiers, command.name)
     if not draft.tables.notifiers:
-        draft.remove(draft.tables.uptime, "")
+        draft.remove(draft.tables.uptime, _UPTIME_KEY)
     for id_ in sorted(each.alert.id for each in reported.values() if each.notifier == command.name):
         draft.remove(reported, (command.name, id_))
 
@@ -110,7 +113,7 @@ def apply_silence(draft: Draft, command: SilencePut) -> None:
     """Store a silence, and remove those that have ended."""
     rows = draft.tables.silences
     for silence in sorted(rows.values(), key=lambda silence: (silence.until_ns, silence.key)):
-        # after its end it still mutes the events of its time, unless its room is needed
+        # unless the table is full, an ended silence is kept, so that the events which it covered stay muted
         kept_ns = EVENT_NS if len(rows) < SILENCES_MAX else 0
         if silence.until_ns + kept_ns < draft.day_ns:
             draft.remove(rows, silence.key)
@@ -133,9 +136,10 @@ def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
     """Record that the leader can write. A long gap since the last such entry is recorded as an outage."""
     if not draft.tables.notifiers:
         return
-    row = draft.tables.uptime.get("") or Uptime(alive_ns=draft.time_ns, alive_day_ns=command.day_ns)
+    row = draft.tables.uptime.get(_UPTIME_KEY) or Uptime(alive_ns=draft.time_ns, alive_day_ns=command.day_ns)
     gap_ns = draft.time_ns - row.alive_ns
     if command.is_first:
+        # the cluster's time stands still while no server runs, so a new leader also compares wall clocks
         gap_ns = max(gap_ns, command.day_ns - row.alive_day_ns)
     if gap_ns > OUTAGE_NS:
         row = replace(row, outage_ns=gap_ns, outage_end_ns=command.day_ns)

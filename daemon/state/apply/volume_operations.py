@@ -82,7 +82,7 @@ def apply_room_release(draft: Draft, command: RoomRelease) -> None:
 
 @applies(VolumeSwitch)
 def apply_switch(draft: Draft, command: VolumeSwitch) -> None:
-    """The switch of a move, without its steps."""
+    """Replace volumes by copies that exist already, and end their users, as the last step of a move does."""
     records = [replace(each, operation=None) if each.copy_of else each for each in command.records]
     if not _are_current(draft, records):
         return
@@ -106,15 +106,15 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
     was_offline = records[0].is_offline
     if command.error:
         fail(draft, records, command.error)
-        concerns_users = was_offline
+        needs_evaluations = was_offline
     else:
         records = [_with_result(record, command) for record in records]
         if command.awaits_budget:
             for record in records:
                 draft.upsert(draft.tables.volumes, record)
             return
-        concerns_users = _advance(draft, records)
-    if concerns_users:
+        needs_evaluations = _advance(draft, records)
+    if needs_evaluations:
         for evaluation in command.evaluations:
             draft.put_eval(evaluation)
 
@@ -190,7 +190,7 @@ def _stop_users(
     for user in users:
         job = draft.tables.jobs.get((user.namespace, user.job_id))
         if job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH) and Step.STOP in operation.steps:
-            continue  # it has begun after the step `wait`, and the node waits for it too
+            continue  # this batch job began after the step `wait`; the node waits until it has finished
         group = volumes.group_of(user)
         must_end = is_leaving and (is_switch or group is None or ends_before_move(group))
         if must_end or not operation.pauses:
@@ -285,7 +285,8 @@ def apply_repository_update(draft: Draft, command: BackupRepositoryUpdate) -> No
         row = row.with_details(command.details, Volumes(draft.tables).writer)
         snapshots = {each.id: each.time_ns for each in command.details}
     if snapshots is not None:
-        lost_ns = row.newest_ns if row.snapshots and not snapshots else row.lost_ns
+        have_all_vanished = bool(row.snapshots) and not snapshots
+        lost_ns = row.newest_ns if have_all_vanished else row.lost_ns
         row = replace(row, snapshots=snapshots, lost_ns=lost_ns)
     for field in ("error", "warning", "verified_day", "shrunk", "is_damaged"):
         if (value := getattr(command, field)) is not None:

@@ -46,15 +46,15 @@ from daemon.state.volumes import Volumes
 @applies(VolumesPut)
 def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
     """Insert or change volumes: all of them, or none."""
-    known = {row.id: (row.namespace, row.name, row.node_id) for row in draft.tables.volumes.values()}
-    taken = {key: volume_id for volume_id, key in known.items()}
+    key_by_id = {row.id: (row.namespace, row.name, row.node_id) for row in draft.tables.volumes.values()}
+    id_by_key = {key: volume_id for volume_id, key in key_by_id.items()}
     for volume in command.volumes:
         key = (volume.namespace, volume.name, volume.node_id)
         fault = _fault(draft, volume)
-        if not fault and known.setdefault(volume.id, key) != key:
+        if not fault and key_by_id.setdefault(volume.id, key) != key:
             fault = "its id is that of another volume; name, namespace and node of a volume never change"
-        if not fault and taken.setdefault(key, volume.id) != volume.id:
-            fault = f"node {volume.node_id} has volume {taken[key]} of that name and namespace"
+        if not fault and id_by_key.setdefault(key, volume.id) != volume.id:
+            fault = f"node {volume.node_id} has volume {id_by_key[key]} of that name and namespace"
         if fault:
             draft.changes.result = InvalidInput(
                 f'volume "{volume.name}" ({volume.id or "without an id"}): {fault}', volume_id=volume.id
@@ -65,8 +65,9 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
             return
     for volume in command.volumes:
         draft.upsert(draft.tables.volumes, volume)
-        # a new volume has users only if it holds their anonymous volumes
-        if volume.directory and not volume.modify_index:
+        is_new = not volume.modify_index
+        # a new record for an existing directory may hold the anonymous volumes of running allocations
+        if is_new and volume.directory:
             _bind_users(draft, volume)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
@@ -112,7 +113,7 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
     for volume_id in sorted(gone - {row.id for row in rows}):
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
-        _keep(draft, claims, tuple(claim for claim in claims if claim.volume_id not in gone))
+        _keep_claims(draft, claims, tuple(claim for claim in claims if claim.volume_id not in gone))
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -126,7 +127,7 @@ def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
             "the claim was removed, or taken over by another allocation, meanwhile"
         )
         return
-    _keep(draft, claims, tuple(each for each in claims if each != command.claim))
+    _keep_claims(draft, claims, tuple(each for each in claims if each != command.claim))
     claim = command.claim
     volumes = Volumes(draft.tables).find(command.claim.volume_id)
     _unbind(
@@ -145,7 +146,7 @@ def apply_release(draft: Draft, command: BindingsRelease) -> None:
     _unbind(draft, key, lambda each: each.volume == command.volume)
     if claims := draft.tables.claims.get(key):
         ids = {each.id for each in draft.tables.volumes.values() if each.name == command.volume}
-        _keep(draft, claims, tuple(each for each in claims if each.volume_id not in ids))
+        _keep_claims(draft, claims, tuple(each for each in claims if each.volume_id not in ids))
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -170,7 +171,7 @@ def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:
         draft.put(draft.tables.bindings, row)
 
 
-def _keep(draft: Draft, claims: tuple[VolumeClaim, ...], kept: tuple[VolumeClaim, ...]) -> None:
+def _keep_claims(draft: Draft, claims: tuple[VolumeClaim, ...], kept: tuple[VolumeClaim, ...]) -> None:
     """Reduce the claims of one job to `kept`."""
     if not kept:
         draft.remove(draft.tables.claims, draft.tables.claims.key_of(claims))
@@ -189,7 +190,7 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
         ):
             return f'volume "{volume.name}" ({volume.id}) has a writer of another group'
     # the volume may have moved since the plan was made, or since the allocation was lost
-    own = (each for each in volumes.bindings(*job.key) if each.index == index < group.count)
+    own = (each for each in volumes.bindings(*job.key) if each.index == index and index < group.count)
     if any(each.node_id != node_id for each in bindings_in_force(job, group, own)):
         return "its data is on another node"
     node = draft.tables.nodes.get(node_id)
@@ -206,7 +207,7 @@ def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) 
 def claim_volumes(draft: Draft, job: Job, group: TaskGroup, alloc: Allocation) -> None:
     """Store the claims of a sticky group for an allocation that was just stored."""
     if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
-        # they are on every node anyway.
+        # a system job runs on every node, so it needs no claim to return to its volume
         return
     for request, volume in Volumes(draft.tables).asked_for(job, group, alloc.node_id, alloc.index):
         if request.sticky:
