@@ -47,3 +47,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     def alloc_path(self) -> Path:
         """Directory that contains the allocations' directories."""
         return Path(self.client.alloc_dir or self.data_dir / "alloc")
+
+    @property
+    def volumes_path(self) -> Path:
+        """Directory in which dynamic host volumes are created."""
+        return Path(self.client.host_volumes_dir or self.data_dir / "host_volumes")

@@ -89,9 +89,9 @@ def uninstall(
     if purge and data_dir.exists():
         _require_only_ours(data_dir)
         _require_no_disks(data_dir)
-    if not confirm_plan(
-        console, "Uninstalling", _steps(kept, program, purge=purge), yes=yes, dry_run=dry_run
-    ):
+    outside = _data_outside(config) if config else {}
+    steps = _steps(kept, outside, program, purge=purge)
+    if not confirm_plan(console, "Uninstalling", steps, yes=yes, dry_run=dry_run):
         return
     if config is not None:
         machine.mark_uninstalled(was_removed=was_removed)
@@ -107,8 +107,12 @@ def uninstall(
             Path("/etc/default/encamp").unlink(missing_ok=True)
     elif kept:
         console.line(f"The data and the keys stay in {' and '.join(map(str, kept))}.")
-    if purge and config is not None and (state := node_config(config, data_dir).state_path).exists():
-        console.warn(f"the state_dir {state} stays; delete it before this machine joins a cluster again")
+    if purge:
+        for setting, path in outside.items():
+            console.warn(
+                f"the {setting} {path} stays with its data, because it is outside the data_dir; "
+                "delete encamp's files in it before this machine is reused"
+            )
     if purge and Path(saved := contexts_path(os.environ)).exists():
         console.line(f"Your contexts stay in {saved}, with their tokens.")
     if program is not None:
@@ -120,11 +124,32 @@ def uninstall(
     console.line("Nothing of encamp runs here any more.")
 
 
-def _steps(kept: list[Path], program: Path | None, *, purge: bool) -> Iterator[str]:
+def _data_outside(config: AgentConfig) -> dict[str, Path]:
+    """The node's directories that a setting or a link has put outside the data_dir, by their setting.
+
+    They are never deleted, because they may have the files of other programs or machines too.
+    """
+    data_dir = Path(config.data_dir).resolve()
+    node = node_config(config, data_dir)
+    folders = {
+        "host_volumes_dir": node.volumes_path.resolve(),
+        "alloc_dir": node.alloc_path.resolve(),
+        "state_dir": node.state_path.resolve(),
+    }
+    return {
+        setting: path
+        for setting, path in folders.items()
+        if path.exists() and not path.is_relative_to(data_dir)
+    }
+
+
+def _steps(kept: list[Path], outside: dict[str, Path], program: Path | None, *, purge: bool) -> Iterator[str]:
     yield "stop the agent, all its tasks and its routes"
     yield "remove its services, containers, networks, firewall rules and mounts"
     for path in kept:
         yield f"DELETE {path}, with all keys and volumes in it" if purge else f"keep {path}"
+    for setting, path in outside.items():
+        yield f"keep the {setting} {path}, with all data in it"
     if program is not None:
         yield f"delete the program and its plugins in {program}"
 

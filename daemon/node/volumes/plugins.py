@@ -63,7 +63,7 @@ class VolumePlugins:
 
     def __init__(self, config: NodeConfig, probe: DiskProbe) -> None:
         self._probe = probe
-        self._volumes_dir = Path(config.client.host_volumes_dir or config.data_dir / "host_volumes")
+        self._volumes_dir = config.volumes_path
         self._plugin_dir = Path(
             config.client.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
         )

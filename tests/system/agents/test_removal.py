@@ -320,6 +320,20 @@ def test_the_data_that_an_uninstallation_keeps_can_be_used_again(machines):
     wait_for("its second start", lambda: server.as_root(*read, stdin="", code=None) == "m1\nm1\n", 90)
 
 
+@pytest.mark.parametrize("setting", ["host_volumes_dir", "alloc_dir", "state_dir"])
+def test_a_purge_names_the_data_that_it_leaves_outside_the_data_dir(machines, setting):
+    server, *_ = machines
+    disk = server.home / "disk"
+    disk.mkdir()
+    (server.dir / "config").mkdir(parents=True, exist_ok=True)
+    (server.dir / "config/local.hcl").write_text(f'client {{ {setting} = "{disk}" }}')
+    form(server, role="node")
+    store_on(server, server)
+    assert f"keep the {setting} {disk}" in uninstall(server, "-purge", "-dry-run")
+    assert f"{disk} stays with its data" in uninstall(server, "-purge")
+    assert any(disk.iterdir())
+
+
 def test_what_a_token_has_created_is_listed_and_can_be_revoked_later(machines):
     server, node, *_ = machines
     form(server, role="node")
