@@ -173,13 +173,24 @@ def _check_restore_options(session: Session, options: dict[str, Any], *, job: st
     if options["snapshot"] and (lost or options["cluster"]):
         raise InvalidInput("-snapshot names one snapshot, so it cannot be combined with -lost or -cluster")
     if lost and not options["force"]:
+        if _is_rehearsal(session):
+            raise InvalidInput("add -force; in this rehearsal, that does not affect the real cluster")
         raise InvalidInput(
             "the lost nodes may have newer data, and may still write; power them off, and add -force"
         )
-    if options["force"]:
+    if options["force"] and not _is_rehearsal(session):
         session.console.warn(
             "if the volume's old machine still has power, switch it off: its job may go on writing there"
         )
+
+
+def _is_rehearsal(session: Session) -> bool:
+    """In a rehearsal, the machines that seem lost are those of the real cluster, and must keep running."""
+    try:
+        writer = session.call(api.REPOSITORY_LIST).writer
+    except PermissionDenied:
+        return False
+    return writer is not None and writer.is_rehearsal
 
 
 def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:

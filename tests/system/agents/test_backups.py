@@ -142,7 +142,11 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
         before = files()
         with running(place / "rehearsal", "127.0.173", nodes=1, keys=keys) as copy:
             copy.type("operator", "snapshot", "restore", "-yes", "-rehearsal", state)
-            copy.type("volume", "restore", "-lost", "-force")
+            # no message may advise switching off a machine of the real cluster
+            copy.type("volume", "restore", "-lost", fails="does not affect the real cluster")
+            restore = ("volume", "restore", "-lost", "-force")
+            restored = copy.cluster.run(*restore, server=copy.leader(), timeout_s=180)
+            assert restored.returncode == 0 and "switch it off" not in restored.stderr, restored.stderr
             copy.type("volume", "backup", "pg", fails="rehearsal")
             copy.type("backup-target", "take-over", "nas", fails="rehearsal")
             await_starts(copy, 1)

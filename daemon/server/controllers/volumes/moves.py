@@ -228,9 +228,12 @@ class Planner:
             require_idle(self.state, each, needs_data=False)
         away = out_of_reach(self.state, volumes[0])
         if away and not request.force:
+            advice = "Power the old machine off first, or the job may go on writing to the old copy there"
+            if self.state.volumes.writer.is_rehearsal:
+                advice = "In this rehearsal, that does not affect the real cluster"
             raise Conflict(
                 f'volume "{volumes[0].name}" was not restored: {away}, and may have newer data. -force restores it on '
-                "another node. Power the old machine off first, or the job may go on writing to the old copy there"
+                f"another node. {advice}"
             )
         node = self._restoring_node(volumes, node, is_away=bool(away), force=request.force)
         operation = VolumeOperation(
