@@ -187,7 +187,7 @@ def _check_restore_options(session: Session, options: dict[str, Any], *, job: st
 def _is_rehearsal(session: Session) -> bool:
     """In a rehearsal, the machines that seem lost are those of the real cluster, and must keep running."""
     try:
-        writer = session.call(api.REPOSITORY_LIST).writer
+        writer = session.call(REPOSITORY_LIST).writer
     except PermissionDenied:
         return False
     return writer is not None and writer.is_rehearsal
