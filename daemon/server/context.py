@@ -110,6 +110,12 @@ def _take_served() -> WriteId | None:
     return _served.pop(task, None) if task is not None else None
 
 
+class LoadCheck(Protocol):
+    """Called before new work is accepted. Raises Unavailable while the leader is overloaded."""
+
+    def __call__(self, what: str, *, stopping: bool = False) -> None: ...
+
+
 class ServerContext:
     """Every endpoint and service gets this object."""
 
@@ -125,8 +131,7 @@ class ServerContext:
         self.has_acls = False
         self.is_http_open = False
         self.oidc_issuer = ""
-        #: called before new work is accepted: (what, stopping) -> raises Unavailable.
-        self.admit: Callable[[str, bool], None] = lambda what, stopping: None
+        self.admit: LoadCheck = lambda what, stopping=False: None
         #: whether this server leads now.
         self.is_leader: Callable[[], bool] = lambda: True
         #: returns when the state has all that any server has applied: followers can be quicker than a busy leader.

@@ -147,7 +147,7 @@ class Server:
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
         self.context.read_barrier = log_.read_barrier
-        self.context.admit = lambda what, stopping: self.leader.admission.check(what, stopping=stopping)
+        self.context.admit = lambda what, stopping=False: self.leader.admission.check(what, stopping=stopping)
         self.keyring = Keyring(log_.state)
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)
         self.acl = Acl(self.context, requires_token=self.config.acl.require_token)

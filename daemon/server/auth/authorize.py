@@ -60,15 +60,21 @@ def authorize(state: State, request: Any, call: Call) -> None:
         if not rights.has_variable(capability, namespace, path, stored.jobs if stored is not None else ()):
             call.require(capability, variable_name(namespace, path))
     else:
-        namespace = _namespace(request, call)
-        if isinstance(needs, Filtered) and namespace == "*" and rights.has_somewhere(capability):
-            return
-        if capability != "list-variables":
-            call.require(capability, namespace)
-        elif not rights.lists_variables_in(namespace):
+        _authorize_in_namespace(state, request, call, needs)
+
+
+def _authorize_in_namespace(state: State, request: Any, call: Call, needs: InNamespace) -> None:
+    capability = needs.capability
+    namespace = _namespace(request, call)
+    if isinstance(needs, Filtered) and namespace == "*" and call.rights.has_somewhere(capability):
+        return  # the handler leaves out the namespaces that the caller may not see
+    if capability == "list-variables":
+        if not call.rights.lists_variables_in(namespace):
             call.require(capability, variable_name(namespace, ""))
-        if capability == "alloc-exec" and not _is_isolated(state, request, call):
-            call.require("alloc-node-exec", namespace)
+        return
+    call.require(capability, namespace)
+    if capability == "alloc-exec" and not _is_isolated(state, request, call):
+        call.require("alloc-node-exec", namespace)
 
 
 def _namespace(request: Any, call: Call) -> str:

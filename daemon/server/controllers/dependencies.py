@@ -91,6 +91,7 @@ class DependencyController(Controller):
         state = self._context.state
         now_ns = self._context.clock.now_ns()
         evals = list(state.evals_by_job(*job.key))
+        # `awaited` are the groups that the scheduler last held back, and `waiting` those that must still wait
         blocked = [each for each in evals if each.status == EvalStatus.BLOCKED and each.awaited]
         awaited = max(blocked, key=lambda each: each.modify_index).awaited if blocked else {}
         gates = Gates(state, job.namespace, now_ns)

@@ -222,7 +222,9 @@ class Replication(Controller):
         known = state.table("copied_from").get("") or self._authority
         if known is not None and known != responder:
             self.reset()
-            if known.region == region and not (answer.is_continued or answer.index >= LEAP):
+            # a cluster that was restored from a backup has a new id, but the objects of the old one
+            has_old_objects = answer.is_continued or answer.index >= LEAP
+            if known.region == region and not has_old_objects:
                 raise Conflict(
                     f"region {region!r} is now the new cluster {responder.cluster_id} instead of {known.cluster_id}; "
                     "restore its backup, or replace the copies here with its objects by running "

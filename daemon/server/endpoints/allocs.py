@@ -37,7 +37,9 @@ class AllocEndpoints(Endpoints):
                 found = state.allocs_newest(start, _wanted(request, call), backwards=request.oldest_first)
             chosen = (each for each in found if each.id.startswith(request.prefix))
             taken, token = page(chosen, lambda each: each.key, request, backwards=request.oldest_first)
-            rows = in_list(state, filter(None, (each.make() for each in taken)))
+            # only the allocations of this page are built
+            allocs = (each.make() for each in taken)
+            rows = in_list(state, filter(None, allocs))
             versions = set()
             if request.whole:
                 versions = {(row.namespace, row.job_id, row.job_version) for row in rows}

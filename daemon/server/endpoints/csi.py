@@ -274,10 +274,13 @@ class CSIEndpoints:
         """
         node = authenticate(self._context.state, request.node_id, request.secret_id)
         records = self._context.state.volumes.csi.records(_key(request))
-        volume, attachments, pending_call = records or (None, {}, None)
+        not_found = NotFound(f"this node has no volume {request.id[:130]!r}")
+        if records is None:
+            raise not_found
+        volume, attachments, pending_call = records
         own_call = pending_call if pending_call is not None and pending_call.node_id == node.id else None
-        if volume is None or (own_call is None and node.id not in attachments):
-            raise NotFound(f"this node has no volume {request.id[:130]!r}")
+        if own_call is None and node.id not in attachments:
+            raise not_found
         secrets = CSISecrets()
         if volume.secret is not None:
             text = self._tokens.encrypter.open_secret(_TABLE, row_key(volume.key), volume.secret)

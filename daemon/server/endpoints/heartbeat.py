@@ -13,6 +13,7 @@ from daemon.api.nodes import STARTING, STOPPING
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
+from daemon.model.evaluation import Evaluation
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
@@ -62,16 +63,8 @@ class HeartbeatEndpoints:
         self._record_heartbeat(node.id, request, call.caller)
         self._leader().nodes.end_restart(node.id)
         now = self._context.clock.now_ns()
-        was_ready = before is not None and before.status == NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
-        if before is None:
-            evaluations = evals.for_node(self._context, stored)
-        elif before.is_absent and not before.lost:
-            evaluations = evals.for_return(self._context, before, is_ready=True)
-        elif was_ready and (before.restart or before.offer != node.offer):
-            evaluations = evals.for_system_jobs(self._context, stored)
-        else:
-            evaluations = ()
+        evaluations = self._evaluations_for_registration(before, stored)
         changes = await self._context.propose(NodeRegister(time_ns=now, node=stored, evaluations=evaluations))
         status = NodeStatus.READY
         # it may have been marked as down while its registration was on the way to the log
@@ -80,6 +73,17 @@ class HeartbeatEndpoints:
             status = await self._come_back(registered)
         must_report = self._leader().nodes.must_report(node.id) or (before is not None and before.is_absent)
         return self._answer(changes.index, node, status, must_report)
+
+    def _evaluations_for_registration(self, before: Node | None, node: Node) -> tuple[Evaluation, ...]:
+        """The evaluations that a registration causes. A lost node gets its own when it is ready again."""
+        if before is None:
+            return evals.for_node(self._context, node)
+        if before.is_absent and not before.lost:
+            return evals.for_return(self._context, before, is_ready=True)
+        has_restarted_or_changed = before.restart or before.offer != node.offer
+        if before.status == NodeStatus.READY and has_restarted_or_changed:
+            return evals.for_system_jobs(self._context, node)
+        return ()
 
     def _check_pool(self, node: Node, before: Node | None) -> None:
         """Raises PermissionDenied, if the node was removed, or its key does not allow the pool that it asks for."""

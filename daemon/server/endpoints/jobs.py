@@ -99,7 +99,7 @@ class JobEndpoints:
         self, request: api.JobRegisterRequest, call: Call
     ) -> tuple[Job, JobSource | None, tuple[str, ...]]:
         """The job and the source to store, and warnings. Raises what the submission is refused for."""
-        self._context.admit("the job", False)
+        self._context.admit("the job")
         self._context.check_open("the job")
         admitted = self._admission.admit(Purpose.REGISTER, request, call)
         job = admitted.job
@@ -174,7 +174,7 @@ class JobEndpoints:
     @handles(api.JOB_DEREGISTER)
     async def deregister(self, request: api.JobDeregisterRequest, call: Call) -> api.EvalIdResponse:
         """Stop a job. An unknown job is no error."""
-        self._context.admit("the stop", True)
+        self._context.admit("the stop", stopping=True)
         namespace = namespace_of(request.namespace)
         require_priority(self._context, namespace, request.eval_priority, "Eval priority")
         if request.purge:
@@ -227,7 +227,7 @@ class JobEndpoints:
     @handles(api.JOB_EVALUATE)
     async def evaluate(self, request: api.JobEvaluateRequest, call: Call) -> api.EvalIdResponse:
         """A new evaluation; with force_reschedule failed allocations are replaced now."""
-        self._context.admit("the evaluation", False)
+        self._context.admit("the evaluation")
         job: Job = call.target
         if is_parent(job):
             what = "periodic" if job.periodic is not None else "parameterized"

@@ -23,7 +23,7 @@ class LaunchEndpoints(Endpoints):
     @handles(api.JOB_DISPATCH)
     async def dispatch(self, request: api.JobDispatchRequest, call: Call) -> api.JobDispatchResponse:
         """Launch a parameterized job with payload and meta."""
-        self._context.admit("the dispatch", False)
+        self._context.admit("the dispatch")
         self._context.check_open("the dispatch")
         parent: Job = call.target
         check_dispatch(parent, request)
@@ -53,7 +53,7 @@ class LaunchEndpoints(Endpoints):
     @handles(api.PERIODIC_FORCE)
     async def force(self, request: api.PeriodicForceRequest, call: Call) -> api.PeriodicForceResponse:
         """Launch a periodic job now."""
-        self._context.admit("the launch", False)
+        self._context.admit("the launch")
         self._context.check_open("the launch")
         parent: Job = call.target
         if parent.periodic is None or parent.parameterized_job is not None:

@@ -43,7 +43,7 @@ class ScalingEndpoints(AdmittingEndpoints):
         evaluation = None
         deployment = current_deployment(self._context.state, job)
         if request.count is not None:
-            self._context.admit("the change of count", False)
+            self._context.admit("the change of count")
             self._context.check_open("the change of count")
             self._admission.admit(
                 Purpose.SCALE, api.JobRequest(job=_with_count(job, name, request.count)), call

@@ -23,7 +23,7 @@ class VersionEndpoints(AdmittingEndpoints):
     @handles(api.JOB_REVERT)
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
-        self._context.admit("the job", False)
+        self._context.admit("the job")
         self._context.check_open("the job")
         job: Job = call.target
         prior = request.enforce_prior_version

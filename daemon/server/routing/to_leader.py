@@ -157,6 +157,13 @@ class LeaderRouter:
         await call.forward(leader, request)
         return b""
 
+    def _has_leader(self) -> bool:
+        """Whether this server leads, or has recently heard from the leader."""
+        if self._log.full is not None and not self._log.leader:
+            # a full disk keeps this server from being elected, so its state may lack the entries since its snapshot
+            return False
+        return self._log.is_leader or self._log.last_contact_s < LOST_S
+
     def _answers_locally(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> bool:
         """True when this server answers without the leader. Raises: Unavailable, for a node that should fail over."""
         if operation is api.KEY_ENROL:
@@ -165,15 +172,13 @@ class LeaderRouter:
         if operation is api.NODE_TOKENS and not self._log.state.variables.root_keys:
             # the leader makes the first key
             return self._log.is_leader
-        has_leader = self._log.is_leader or self._log.last_contact_s < LOST_S
-        if self._log.full is not None and not self._log.leader:
-            # a full disk keeps this server from being elected, so its state may lack the entries since its snapshot
-            has_leader = False
-        if has_leader and self.lagging.is_lagging and _must_be_current(operation):
+        has_leader = self._has_leader()
+        needs_current_state = has_leader and _must_be_current(operation)
+        if needs_current_state and self.lagging.is_lagging:
             if caller.role is Role.NODE and not caller.is_forwarded:
                 self.lagging.refuse_once(caller.node_id)
             return False
-        if has_leader and _must_be_current(operation) and not self._log.has_replayed:
+        if needs_current_state and not self._log.has_replayed:
             return False
         if operation.kind is Kind.LOCAL_READ:
             return has_leader or (
@@ -279,7 +284,8 @@ class LeaderRouter:
             is_outcome_unknown = error.details.get("lost") or error.details.get("outcome") == "unknown"
             is_silent = isinstance(error, DeadlineExceeded) and self._log.last_contact_s >= SILENT_S
             has_id = self._log.state.feature_level >= _WRITE_IDS_SINCE
-            if is_unsent or ((is_outcome_unknown or is_silent) and operation.may_retry(has_id=has_id)):
+            may_have_arrived = is_outcome_unknown or is_silent
+            if is_unsent or (may_have_arrived and operation.may_retry(has_id=has_id)):
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
             if error.details.get("lost"):
                 raise Unavailable(

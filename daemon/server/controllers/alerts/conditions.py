@@ -33,10 +33,10 @@ def of_jobs(state: State, healths: Healths, now_ns: int) -> Iterator[Alert]:
             job = state.job(*key)
             if job is not None and not is_parent(job):
                 yield from _of_job(state, job, assessment)
-        elif assessment.phase is JobPhase.DEPLOYING and _has_waited_long(
-            state.latest_deployment(*key), now_ns
-        ):
-            yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
+        elif assessment.phase is JobPhase.DEPLOYING:
+            deployment = state.latest_deployment(*key)
+            if _has_waited_long(deployment, now_ns):
+                yield _about(key, "job/{}/waiting", "the deployment of {} is still waiting for a dependency")
     for row in state.table("launches").values():
         job = state.job(row.namespace, row.job_id)
         if job is not None and is_parent(job) and not job.stop:

@@ -139,7 +139,8 @@ class Deliveries(Controller):
 
     def _unlisted(self, row: StoredNotifier, message: Message) -> list[dict[str, Any]]:
         """For a paging service: the alerts for which this message has no room, and those of lost messages."""
-        if not row.dropped and len(message.alerts) == sum(message.counts.values()):
+        lists_all_alerts = len(message.alerts) == sum(message.counts.values())
+        if lists_all_alerts and not row.dropped:
             return []
         listed = {each.id for each in message.alerts}
         records = (

@@ -95,6 +95,8 @@ class Tracker:
             for each in (*events, *found)
             if each.status == "firing" or each.event_ns > day_ns - EVENT_NS
         }
+
+        # an alert is open if a notifier has reported it as firing, and not yet as resolved
         open_ = {each.alert.id: each.alert for each in reported if each.alert.status == "firing"}
         self._begin_spans(open_, now_ns, day_ns)
         self._advance_spans(open_, is_undecided, now_ns)
@@ -156,8 +158,10 @@ class Tracker:
                 continue
             old = last_reports.get(id_)
             wait_ns = self._wait_ns(notifier, alert, old)
-            at_ns = self.day_ns if alert.status == "firing" else alert.event_ns
-            if wait_ns is None or wait_ns > GAP_NS or silenced_until(silences, alert) > at_ns:
+            if wait_ns is None or wait_ns > GAP_NS:
+                continue
+            occurred_ns = self.day_ns if alert.status == "firing" else alert.event_ns
+            if silenced_until(silences, alert) > occurred_ns:
                 continue
             if wait_ns > 0:
                 is_more_coming = True
@@ -254,7 +258,10 @@ class Grouping:
     def is_complete(
         self, ids: set[str], is_more_coming: bool, now_ns: int, *, is_urgent: bool = False
     ) -> bool:
-        """Whether to send the news with these ids now."""
+        """Add the ids of the alerts that are due, and return whether to send them now.
+
+        Alerts are gathered until no more arrive, or until the first has waited long enough.
+        """
         if not ids:
             return False
         # a short gap does not restart the wait, or a fast crash loop would never be reported
@@ -266,5 +273,7 @@ class Grouping:
         self.ids = self.ids | ids
         self.seen_ns = now_ns
         gather_ns = URGENT_NS if is_urgent else GATHER_NS
-        is_over = now_ns - self.grown_ns >= QUIET_NS or now_ns - self.first_ns >= gather_ns
-        return is_over and now_ns - self.sent_ns >= GAP_NS
+        is_quiet = now_ns - self.grown_ns >= QUIET_NS
+        has_waited_enough = now_ns - self.first_ns >= gather_ns
+        may_send_again = now_ns - self.sent_ns >= GAP_NS
+        return (is_quiet or has_waited_enough) and may_send_again

@@ -124,12 +124,14 @@ class Autopilot:
         voters = [each for each in observed.members if each.is_voter]
         remaining = len(voters) - 1
         healthy = sum(voter.id in self.healthy_since_s for voter in voters if voter.id != member.id)
-        if healthy < remaining // 2 + 1:
+        quorum = remaining // 2 + 1
+        if healthy < quorum:
             return None
         if has_left:
             return Remove(member.id, "it has left the pool")
         if remaining < max(VOTERS_MIN, config.min_quorum):
             return None
+        # an even number of voters, or more than min_quorum, means that a replacement has joined
         is_replaced = len(voters) % 2 == 0 or config.min_quorum > 0
         if is_replaced and silence_ns >= config.replaced_server_threshold_ns:
             return Remove(member.id, f"{reason}, and another has taken its place")

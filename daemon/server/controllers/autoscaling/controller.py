@@ -67,7 +67,8 @@ class Autoscaler(Controller):
     def _observe_jobs(self, jobs: Changed[Job]) -> None:
         """Follow the jobs that have targets. A new version starts without earlier recommendations."""
         for before, after in jobs:
-            if before is not None and after is not None and before.version == after.version:
+            is_same_version = before is not None and after is not None and before.version == after.version
+            if is_same_version:
                 continue
             if after is not None and after.has_targets and not after.stop:
                 if not self._jobs:
@@ -192,7 +193,7 @@ class Autoscaler(Controller):
 
     async def _propose(self, command: JobScale) -> None:
         try:
-            self._context.admit("the change of count", False)
+            self._context.admit("the change of count")
             await self._context.propose(command)
         except EncampError as error:
             self.log.info("autoscaling of job %s will be retried: %s", command.job_id, error)

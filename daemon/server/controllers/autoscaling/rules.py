@@ -96,6 +96,7 @@ class Scaler:
         limits = group.scaling
         target = group.target
         assert limits is not None and target is not None
+        # the load is measured in instances, by the metric that needs the most
         load = round(max((each.total / each.target for each in facts.metrics), default=count), 6)
         needed = count if abs(load - count) <= TOLERANCE * count else math.ceil(load)
         wanted = limits.clamped(needed)
@@ -111,6 +112,7 @@ class Scaler:
         elif facts.incomplete and needed <= count:
             wanted = count
             held = facts.incomplete
+        # the group shrinks no further than to the highest count that was wanted within down_after
         window_s = target.down_after_ns / NS_PER_S
         peak = self._recommend(wanted, count, now_s, window_s)
         floor = min(count, peak.instances)
@@ -268,8 +270,10 @@ def _frozen(state: State, job: Job, group: TaskGroup) -> str:
     if group.scaling is not None and not group.scaling.enabled:
         return "its scaling block has enabled = false"
     if reason := _unfinished_deployment(state, job):
+        # during a deployment, a group can only be scaled if it also exists in the last stable version
         stable = newest_stable(state.job_versions(*job.key))
-        if state.feature_level < BUDGET_SINCE or stable is None or stable.group(group.name) is None:
+        is_in_stable_version = stable is not None and stable.group(group.name) is not None
+        if state.feature_level < BUDGET_SINCE or not is_in_stable_version:
             return reason
     return "reject_job_registration is set" if state.scheduler_config.reject_job_registration else ""
 

@@ -48,6 +48,7 @@ def advance(state: State, records: VolumeRecords, controllers: Controllers, now_
     if call is not None:
         caller = state.node(call.node_id)
         if caller is None or caller.status != NodeStatus.READY:
+            # the node that was making the call is gone, so another controller takes over after a pause
             volume = replace(volume, retry_at_ns=now_ns + TAKEOVER_NS)
             call = None
     rows = {}
@@ -108,9 +109,11 @@ def _with_ended_claims(state: State, row: CSIAttachment, now_ns: int) -> CSIAtta
     claims = []
     for claim in row.claims:
         alloc = state.alloc(claim.alloc_id)
-        if claim.is_over or (alloc is not None and not alloc.client_terminal):
+        is_running = alloc is not None and not alloc.client_terminal
+        may_have_been_used = claim.state == ClaimState.GRANTED and row.state != AttachmentState.ATTACHING
+        if claim.is_over or is_running:
             claims.append(claim)
-        elif claim.state == ClaimState.GRANTED and row.state != AttachmentState.ATTACHING:
+        elif may_have_been_used:
             # a missing allocation counts as lost, because a purge may have removed it while its tasks were running
             if alloc is None or alloc.client_status == ClientStatus.LOST:
                 claims.append(replace(claim, state=ClaimState.LOST, lost_at_ns=now_ns))
@@ -137,7 +140,9 @@ def _released(state: State, row: CSIAttachment, now_ns: int, *, has_call: bool) 
     if row.state == AttachmentState.ATTACHED and not is_used and not is_wanted:
         row = entering(row, AttachmentState.UNMOUNTING)
     if row.state == AttachmentState.UNMOUNTING:
-        if is_silent and (row.uses_controller or not any(each.is_over for each in row.claims)):
+        # a silent node cannot confirm the unmount. Go on if a controller detaches the volume, or no claim holds it back
+        has_ended_claims = any(each.is_over for each in row.claims)
+        if is_silent and (row.uses_controller or not has_ended_claims):
             row = entering(row, AttachmentState.DETACHING)
         else:
             row = replace(row, waits_for=_unmount_waits_for(state, row, is_silent=is_silent))

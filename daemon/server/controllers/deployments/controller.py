@@ -94,8 +94,12 @@ class DeploymentController(Controller):
     def _observe_deployments(self, deployments: Changed[Deployment]) -> None:
         """Note their progress and deadlines, and which of them must be checked."""
         for before, after in deployments:
-            if after is None or not after.active:
-                self._forget((before or after).id)  # type: ignore[union-attr]
+            if after is None:
+                assert before is not None
+                self._forget(before.id)
+                continue
+            if not after.active:
+                self._forget(after.id)
                 continue
             if before is not None and _healthy_count(after) > _healthy_count(before):
                 self._note_progress(after.id, self._context.state.index)

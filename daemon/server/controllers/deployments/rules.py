@@ -207,7 +207,8 @@ def _promotes_itself(row: Deployment, allocs: list[Allocation]) -> bool:
         canaries = [alloc for alloc in allocs if alloc.id in ids and not alloc.terminal]
         if len(canaries) < group.desired_canaries or not all(_healthy(alloc) for alloc in canaries):
             return False
-        if any(alloc.task_group == name and _in_trouble(alloc) for alloc in allocs if alloc.id in ids):
+        ever_placed = [alloc for alloc in allocs if alloc.id in ids and alloc.task_group == name]
+        if any(_in_trouble(alloc) for alloc in ever_placed):
             return False
     return True
 

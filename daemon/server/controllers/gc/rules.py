@@ -30,6 +30,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.failure import FAILURES_KEPT_NS
 from daemon.model.job import Job
 from daemon.model.log_archive import RETENTION_NS
+from daemon.model.policies import ReschedulePolicy
 from daemon.state.commands import Collect
 from daemon.state.job_versions import VERSIONS_KEPT
 from daemon.state.state import State
@@ -161,14 +162,12 @@ def _evaluations(state: State, now_ns: int, ages: Ages, kept: Set[str]) -> Step:
         allocs.extend(each for each in deletable_allocs if each not in kept)
         if is_deletable and kept.isdisjoint(deletable_allocs):
             evals.append(evaluation.id)
-    ids = [(True, id_) for id_ in evals] + [(False, id_) for id_ in allocs]
-    for start in range(0, len(ids), IDS_PER_WRITE):
-        part = ids[start : start + IDS_PER_WRITE]
-        yield Collect(
-            time_ns=now_ns,
-            evals=tuple(id_ for is_eval, id_ in part if is_eval),
-            allocs=tuple(id_ for is_eval, id_ in part if not is_eval),
-        )
+    while evals or allocs:
+        evals_now = evals[:IDS_PER_WRITE]
+        allocs_now = allocs[: IDS_PER_WRITE - len(evals_now)]
+        yield Collect(time_ns=now_ns, evals=tuple(evals_now), allocs=tuple(allocs_now))
+        del evals[: len(evals_now)]
+        del allocs[: len(allocs_now)]
 
 
 def _jobs(state: State, now_ns: int, ages: Ages, kept: Set[tuple[str, str]]) -> Step:
@@ -253,18 +252,25 @@ def _may_delete_alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: i
     if group is not None and group.once and alloc.client_status == ClientStatus.COMPLETE:
         # without the record of its completed allocation, the group would run again
         return job.version - alloc.job_version >= VERSIONS_KEPT
-    if group is not None and group.may_complete and not (alloc.server_terminal or alloc.next_allocation):
+    is_superseded = alloc.server_terminal or alloc.next_allocation
+    if group is not None and group.may_complete and not is_superseded:
         return False
     if alloc.desired_status == DesiredStatus.STOP or alloc.client_status != ClientStatus.FAILED:
         return True
-    # it has failed, and is kept while it may still be rescheduled
-    policy = group.reschedule_policy if group is not None else None
-    if policy is None or (not policy.unlimited and policy.attempts == 0) or alloc.next_allocation:
+    if group is None or alloc.next_allocation:
         return True
-    if policy.unlimited:
+    return not _may_be_rescheduled(alloc, group.reschedule_policy, now_ns)
+
+
+def _may_be_rescheduled(failed: Allocation, policy: ReschedulePolicy | None, now_ns: int) -> bool:
+    if policy is None:
         return False
-    events = alloc.reschedule_tracker.events if alloc.reschedule_tracker else ()
-    return bool(events) and now_ns - events[-1].reschedule_time_ns > policy.interval_ns
+    if policy.unlimited:
+        return True
+    if policy.attempts == 0:
+        return False
+    attempts = failed.reschedule_tracker.events if failed.reschedule_tracker else ()
+    return not attempts or now_ns - attempts[-1].reschedule_time_ns <= policy.interval_ns
 
 
 def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
@@ -280,9 +286,9 @@ def _may_delete_job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
     allocs = list(state.allocs_by_job(*job.key))
     if not job.stop and any(_may_be_revived(state, each, now_ns, ages) for each in allocs):
         return False
-    return all(e.terminal for e in evals) and all(
-        alloc.terminal and alloc.client_status != ClientStatus.RUNNING for alloc in allocs
-    )
+    if not all(evaluation.terminal for evaluation in evals):
+        return False
+    return all(alloc.terminal and alloc.client_status != ClientStatus.RUNNING for alloc in allocs)
 
 
 def _may_delete_deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:

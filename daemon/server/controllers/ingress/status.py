@@ -114,7 +114,8 @@ class Status:
             row = self._view.certificates.get(f"{ACME}/{host}") or HostCertificate(id="")
             problem = row.attempts.problem
             next_ns = row.attempts.next_ns or row.renew_ns
-            if not problem and row.chain and left_ns < (row.expires_ns - row.renew_ns) // 2:
+            renewal_period_ns = row.expires_ns - row.renew_ns
+            if not problem and row.chain and left_ns < renewal_period_ns // 2:
                 problem = "its renewal is overdue; see `encamp ingress status`"
         elif served.wanted == ACME and served.source != ACME:
             problem = _NO_ACCOUNT
@@ -258,7 +259,9 @@ class Status:
         loopback_nodes = {
             each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)
         }
-        if loopback_nodes and any(loopback_nodes != {node.id} for node in self.nodes if not node.problem):
+        working_ids = [node.id for node in self.nodes if not node.problem]
+        # an ingress node reaches a loopback address only if it is its own
+        if any(loopback_nodes - {node_id} for node_id in working_ids):
             return ["an instance has a loopback address, which the other ingress nodes cannot reach"]
         names = [
             name

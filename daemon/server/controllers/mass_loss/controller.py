@@ -62,7 +62,7 @@ class MassLossController(Controller):
         return [on_nodes(self._observe_nodes), on_topic("settings", self._observe_settings)]
 
     def _observe_nodes(self, nodes: Changed[Node]) -> None:
-        """Follow nodes that are held, released, or back."""
+        """Track the held nodes, whose replacement is put off, and count those that were released or have returned."""
         was_active = bool(self._held)
         for before, after in nodes:
             if after is not None and after.held:
@@ -74,6 +74,7 @@ class MassLossController(Controller):
                 else:
                     self._returned += 1
             elif was_active and before is not None and before.released_at_ns:
+                # a returning node loses its release time, which the rate limit still needs
                 is_back = after is not None and not after.lost
                 if is_back:
                     self._released_ns.append(before.released_at_ns)

@@ -37,7 +37,8 @@ def own_step(state: State, row: Rollout) -> Step:
         return Step(Phase.FAILED, "the job was changed or stopped in this region")
     if deployment is not None and deployment.active:
         return Step(Phase.BLOCKED if deployment.status is DeploymentStatus.BLOCKED else Phase.RUNNING)
-    if row.phase is not Phase.RUNNING:
+    was_deployed_before = row.phase is not Phase.RUNNING
+    if was_deployed_before:
         return Step(Phase.BLOCKED)
     # a version without a deployment is done when it has been evaluated
     evals = state.evals_by_job(*row.key)

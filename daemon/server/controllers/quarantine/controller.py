@@ -70,19 +70,25 @@ class QuarantineController(Controller):
             on_topic("settings", self._observe_settings),
         ]
 
+    def _on_node_changed(self, before: Node | None, node: Node) -> None:
+        if node.serving:
+            self._changed.add(node.id)
+        if node.quarantine is None:
+            self._marked.discard(node.id)
+        else:
+            self._marked.add(node.id)
+        was_pardoned = before is not None and node.pardoned_at_ns != before.pardoned_at_ns
+        if was_pardoned:
+            self.scores.forget_node(node.id)
+
     def _observe_nodes(self, nodes: Changed[Node]) -> None:
         """Note which nodes to check; forget what happened on those that left or were pardoned."""
         for before, after in nodes:
-            if after is not None and after.serving:
-                self._changed.add(after.id)
-            if after is not None and after.quarantine is not None:
-                self._marked.add(after.id)
+            if after is not None:
+                self._on_node_changed(before, after)
             elif before is not None:
                 self._marked.discard(before.id)
-            if after is None and before is not None:
                 self.scores.forget_node(before.id)
-            elif after is not None and before is not None and after.pardoned_at_ns != before.pardoned_at_ns:
-                self.scores.forget_node(after.id)
         if nodes and (self._marked or len(self.scores)):
             self.wake()
 

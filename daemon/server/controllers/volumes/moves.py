@@ -246,8 +246,9 @@ class Planner:
         )
         records = self._records(volumes, node, operation)
         if is_current(self.state, node.id):
+            # an up-to-date node first lists the snapshots, and then restores all volumes through one record
             steps = (Step.LIST, *operation.steps)
-            first_copy = records[1]
+            first_copy = records[1]  # each volume is followed by its copy
             records = tuple(record.operating(steps=steps, performer=first_copy.id) for record in records)
         elif len(volumes) > 1 or request.cluster:
             raise Conflict(
@@ -266,13 +267,15 @@ class Planner:
         linked, slots = together(self.state, first)
         new_home = self._new_home(first, slots) if force else None
         node = node or new_home
-        if not is_away and (node is None or node.id == first.node_id):
+        stays_on_its_node = not is_away and (node is None or node.id == first.node_id)
+        if stays_on_its_node:
             node = self.state.node(first.node_id)
             assert node is not None
             if RESTIC_ATTRIBUTE not in node.attributes:
                 raise Conflict(f'volume "{first.name}" cannot be restored on node {node.name}: {NO_RESTIC}')
             return node
-        if not is_away and node != new_home:
+        is_moved_by_choice = not is_away and node != new_home
+        if is_moved_by_choice:
             if left_behind := next((each for each in linked if each not in volumes), None):
                 raise Conflict(
                     f'volume "{first.name}" must stay on one node with "{left_behind.name}"; restore it without '

@@ -189,12 +189,9 @@ def too_old(node: Node | None) -> str:
 
 def find_volume(state: State, namespace: str, text: str) -> DynamicVolume:
     """The only volume with this name, or with an id that begins like this. Raises: NotFound, InvalidInput."""
-    found = [
-        each
-        for each in state.volumes.all()
-        if each.namespace == (namespace or DEFAULT)
-        and (each.name == text or (len(text) >= _ID_MIN and each.id.startswith(text)))
-    ]
+    in_namespace = (each for each in state.volumes.all() if each.namespace == (namespace or DEFAULT))
+    may_be_id = len(text) >= _ID_MIN
+    found = [each for each in in_namespace if each.name == text or (may_be_id and each.id.startswith(text))]
     if not found:
         raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
     if len(found) > 1:

@@ -79,8 +79,9 @@ def obstacle(state: State, record: DynamicVolume) -> str:
     assert operation is not None
     if record.copy_of and record.state_description:
         return f"the new directory was not created: {record.state_description}"
-    needs_node = record.copy_of or operation.kind != RESTORE or Step.STOP in operation.steps
-    if not needs_node:
+    # a forced restore has no step that stops the users, since the old volume's node is unreachable anyway
+    is_forced_restore = operation.kind == RESTORE and Step.STOP not in operation.steps
+    if is_forced_restore and not record.copy_of:
         return ""
     if node is None:
         return f"node {record.node_id[:8]} is unreachable"
