@@ -113,11 +113,11 @@ def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
 
     learn, use, forget = rotation
     for commands, cluster, nodes in (
-        (learn, "both/cluster.key", "both/node.key"),
+        (learn, "both/cluster.key", "both/public.key"),
         (use, "next.key", None),
-        (forget, "new/cluster.key", "new/node.key"),
+        (forget, "new/cluster.key", "new/public.key"),
     ):
-        desk.type(commands)
+        desk.type(commands.replace("/etc/encamp", str(server.directory / "etc")))
         deploy(cluster, nodes)
         folder = "new" if commands is forget else "both"
         desk.lines.append(f"export ENCAMP_KEY_FILE={folder}/operator.key")
