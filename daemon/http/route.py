@@ -64,7 +64,7 @@ def route(
     """Like `serve`, for a route with a function."""
 
     def add(handler: Handler) -> Handler:
-        serve(operation, http, (handler.__doc__ or "").partition("\n")[0], handler=handler, **options)
+        serve(operation, http, _first_paragraph(handler.__doc__ or ""), handler=handler, **options)
         return handler
 
     return add
@@ -105,3 +105,8 @@ def _precedence(each: Route) -> tuple[int, int, bool]:
 
 def _section(path: str) -> str:
     return path.removeprefix("/v1/").partition("/")[0]
+
+
+def _first_paragraph(docstring: str) -> str:
+    paragraph, _, _ = docstring.partition("\n\n")
+    return " ".join(paragraph.split())
