@@ -200,17 +200,17 @@ def admit(name: str, needs: Permission, role: Role) -> None:
         return
     match needs:
         case Capable(capability):
-            is_own = role is Role.NODE and getattr(needs, "or_own_node", False)
-            may = is_own or capability in RIGHTS[role].everywhere
+            may_be_own_node = role is Role.NODE and getattr(needs, "or_own_node", False)
+            is_allowed = may_be_own_node or capability in RIGHTS[role].everywhere
         case OwnNode():
-            may = role is Role.NODE
+            is_allowed = role is Role.NODE
         case OwnKey():
-            may = role in (Role.STRANGER, Role.NODE, Role.OPERATOR)
+            is_allowed = role in (Role.STRANGER, Role.NODE, Role.OPERATOR)
         case Servers():
-            may = False
-    if not may and role is Role.HTTP and isinstance(needs, Capable):
+            is_allowed = False
+    if not is_allowed and role is Role.HTTP and isinstance(needs, Capable):
         refuse_closed(name)
-    if not may:
+    if not is_allowed:
         refuse(name, _ADVICE[role], role=role.value)
 
 
@@ -252,8 +252,8 @@ def check_role(name: str, needs: Permission, peer: Caller, caller: Caller, reque
         if caller.role is not Role.SERVER and request.key != caller.key:
             raise PermissionDenied("a key can be enrolled only over a connection that has proved it")
     elif caller.role is Role.NODE:
-        named = needs if isinstance(needs, OwnNode) else getattr(needs, "of", None)
-        node_id = attrgetter(named.field)(request) if named is not None else ""
+        node_scope = needs if isinstance(needs, OwnNode) else getattr(needs, "of", None)
+        node_id = attrgetter(node_scope.field)(request) if node_scope is not None else ""
         if node_id != caller.node_id:
             why = f"this key belongs to node {caller.node_id}, and is not valid for {node_id!r}"
             refuse(name, f"{why}; was its data_dir copied?")

@@ -117,7 +117,7 @@ class Rights:
         """Whether the caller has a capability for a namespace, a node pool, a host volume, or a `variable_name`."""
         if capability in self.everywhere or capability in self.grant(capability, name).capabilities:
             return True
-        return self.workload is not None and self._is_own(self.workload, capability, name)
+        return self.workload is not None and self._has_implicitly(self.workload, capability, name)
 
     def has_variable(
         self, capability: str, namespace: str, path: str, shared_with: Iterable[str] = ()
@@ -128,9 +128,9 @@ class Rights:
             return True
         if self.workload is None or self.workload.job_id not in shared_with:
             return False
-        return self._is_own(self.workload, capability, name, is_shared=True)
+        return self._has_implicitly(self.workload, capability, name, is_shared=True)
 
-    def _is_own(self, own: Workload, capability: str, name: str, *, is_shared: bool = False) -> bool:
+    def _has_implicitly(self, own: Workload, capability: str, name: str, *, is_shared: bool = False) -> bool:
         """Whether a task has a capability without any policy.
 
         A task may read the services of its namespace, and its own and shared variables. Only a `deny` rule
@@ -142,7 +142,8 @@ class Rights:
             return capability == "read-services" and name == own.namespace
         namespace, _, path = name.partition(_JOINT)
         rules = self._kinds.get("variables")
-        if namespace != own.namespace or (rules is not None and rules.exact.get(name, _NOTHING).is_denied):
+        is_denied = rules is not None and rules.exact.get(name, _NOTHING).is_denied
+        if namespace != own.namespace or is_denied:
             return False
         return is_shared or self._reads_all_variables or path in paths_of_job(own.job_id, own.group, own.task)
 

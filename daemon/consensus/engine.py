@@ -374,10 +374,8 @@ class Engine:
         options = self._options
         entries_max = 0 if self.is_alone else options.trailing_entries
         bytes_max = 0 if self.is_alone else options.trailing_bytes
-        if (
-            len(self._kept) < entries_max + options.trim_entries
-            and self._kept_bytes <= bytes_max + options.trim_bytes
-        ):
+        has_few_entries = len(self._kept) < entries_max + options.trim_entries
+        if has_few_entries and self._kept_bytes <= bytes_max + options.trim_bytes:
             return
         # a server that is receiving a snapshot needs the entries after its pin; without pins, there is no limit
         lowest_pin = min(self.pins.values(), default=1 << 62)

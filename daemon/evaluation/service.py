@@ -148,7 +148,10 @@ class EvaluationService:
     def _unblock_for_nodes(self, changes: Changes) -> None:
         """Retry the blocked evaluations that wait for nodes on which more may fit after these changes."""
         for old_node, node in changes.nodes:
-            if node is not None and node.ready and (old_node is None or old_node.epoch != node.epoch):
+            if node is None or not node.ready:
+                continue
+            is_new_or_changed = old_node is None or old_node.epoch != node.epoch
+            if is_new_or_changed:
                 self._on_room_gained(node, changes.index)
         for _, _, node_id in changes.keys_of("volumes"):
             node = self._state.node(node_id)
@@ -157,27 +160,33 @@ class EvaluationService:
         if changes.csi_room or "settings" in changes.tables:
             for node in self._state.nodes():
                 self._on_room_gained(node, changes.index)
-        for old, alloc in changes.allocs:
-            # the allocations of a purged job are removed without a further report from their node
-            held = old or alloc
-            has_ended = alloc is None or alloc.client_terminal
-            has_just_ended = has_ended and (old is None or not old.client_terminal)
-            if held is not None and has_just_ended:
-                node = self._state.node(held.node_id)
-                if node is not None:
-                    self._on_room_gained(node, changes.index)
+        self._unblock_for_ended_allocs(changes)
         for node_id, _, _ in changes.keys_of("reserved_room"):
             self._on_room_freed([node_id])
 
+    def _unblock_for_ended_allocs(self, changes: Changes) -> None:
+        """Retry the blocked evaluations that wait for the nodes on which an allocation has just ended."""
+        for before, after in changes.allocs:
+            # the allocations of a purged job are removed without a further report from their node
+            has_ended = after is None or after.client_terminal
+            if not has_ended:
+                continue
+            had_ended_before = before is not None and before.client_terminal
+            alloc = before or after
+            if alloc is None or had_ended_before:
+                continue
+            if (node := self._state.node(alloc.node_id)) is not None:
+                self._on_room_gained(node, changes.index)
+
     def _unblock_for_quotas(self, changes: Changes) -> None:
         """Retry the blocked evaluations whose quota may have gained room."""
-        for namespace in sorted(self._with_released_shares(changes)):
+        for namespace in sorted(self._namespaces_with_freed_quota(changes)):
             if (quota := self._state.scopes.quota_of(namespace)) is not None:
                 self._return_to_broker(self.blocked.unblock_quota(quota.name, changes.index, self._now_ns()))
         for name in changes.quota_room:
             self._return_to_broker(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
 
-    def _with_released_shares(self, changes: Changes) -> set[str]:
+    def _namespaces_with_freed_quota(self, changes: Changes) -> set[str]:
         """The namespaces whose quota usage may have dropped without an allocation ending.
 
         An allocation that waits for its data, after a volume operation or the loss of its node, keeps its
@@ -227,26 +236,33 @@ class EvaluationService:
                 self.broker.remove(before.id)
                 self._return_to_broker(self.siblings.leave(before.id))
             return
-        shape = shape_of(self._state, after) if after.status == EvalStatus.BLOCKED else None
-        if shape is None:
-            self._return_to_broker(self.siblings.leave(after.id))
-        if after.status != EvalStatus.PENDING:
-            self.launches.settled(after.id)
+        if after.status == EvalStatus.BLOCKED:
+            self._observe_blocked_eval(after)
+            return
+        self._return_to_broker(self.siblings.leave(after.id))
         if after.status == EvalStatus.PENDING:
             if not self._add_to_run_queue(after):
                 self.broker.enqueue(after, self._now_ns())
-        elif after.status == EvalStatus.BLOCKED:
-            # a launch waits behind a blocked sibling of the same shape, and is not tracked itself
-            is_parked = False
-            if shape is not None and not self.blocked.tracked(after.id):
-                is_parked = self.siblings.park(after, shape)
-            if not is_parked:
-                self._return_to_broker(self.blocked.block(after))
-        elif after.placed or self.blocked.tracked(after.id):
+            return
+        # the evaluation has ended
+        self.launches.settled(after.id)
+        if after.placed or self.blocked.tracked(after.id):
             for obsolete in self.blocked.untrack(after.namespace, after.job_id, after.only_node):
                 self._return_to_broker(self.siblings.leave(obsolete.id))
         elif before is not None and before.status == EvalStatus.PENDING:
             self.broker.remove(after.id)
+
+    def _observe_blocked_eval(self, evaluation: Evaluation) -> None:
+        """Track a blocked evaluation, unless it is a launch that can wait behind a sibling of the same shape."""
+        shape = shape_of(self._state, evaluation)
+        if shape is None:
+            self._return_to_broker(self.siblings.leave(evaluation.id))
+        self.launches.settled(evaluation.id)
+        is_parked = False
+        if shape is not None and not self.blocked.tracked(evaluation.id):
+            is_parked = self.siblings.park(evaluation, shape)
+        if not is_parked:
+            self._return_to_broker(self.blocked.block(evaluation))
 
     def _add_to_run_queue(self, evaluation: Evaluation) -> bool:
         """Put the first evaluation of a launched job into the run queue. False for any other evaluation."""
@@ -262,9 +278,11 @@ class EvaluationService:
             job = after or before
             if job is None:
                 continue
-            if job.parent_id and (after is None or after.status == JobStatus.DEAD):
+            has_ended = after is None or after.status == JobStatus.DEAD
+            if job.parent_id and has_ended:
                 self.launches.over(job.namespace, job.parent_id, job.id)
             elif job.parent_id and job.stop:
+                # a stopped launch does not wait for its turn
                 for evaluation in self._state.evals_by_job(*job.key):
                     if self.launches.pull(evaluation.id) is not None:
                         self.broker.enqueue(evaluation, self._now_ns())
@@ -279,7 +297,10 @@ class EvaluationService:
             if not job.parent_id or job.status == JobStatus.DEAD:
                 continue
             evals = self._state.evals_by_job(*job.key)
-            if job.status == JobStatus.RUNNING or any(e.status != EvalStatus.PENDING for e in evals):
+            has_started = job.status == JobStatus.RUNNING or any(
+                e.status != EvalStatus.PENDING for e in evals
+            )
+            if has_started:
                 parent = self._state.job(job.namespace, job.parent_id)
                 limit = parent.max_running if parent else None
                 self.launches.begun(job.namespace, job.parent_id, job.id, limit)

@@ -219,10 +219,11 @@ class Ingress:
         """Reload Caddy after each change, until other settings need a new process."""
         while _process_settings(self._table.settings) == _process_settings(self._loader.site.settings):
             table = self._table
-            if (
+            is_loaded = (
                 table.config_version == self._loaded.config_version
                 and table.settings == self._loaded.settings
-            ):
+            )
+            if is_loaded:
                 self._problem = self._loader.site.problem
                 await self._changed.wait_past(self._changed.value)
                 await asyncio.sleep(_BATCH_S)

@@ -76,7 +76,7 @@ class AccessLog:
                 line = _decode(text)
             except ValueError:
                 line = _Line(msg="" if text.startswith(b"{") else text.decode(errors="replace"))
-            if line.user_id:
+            if line.user_id:  # a request; this field carries its route and instance
                 self._count(line, now_s)
             elif line.logger == "http.handlers.reverse_proxy":
                 self._read_error = line.error if line.error.startswith("reading: ") else ""

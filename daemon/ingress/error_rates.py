@@ -80,9 +80,11 @@ class ErrorWindow:
             self._longest_s = max(self._longest_s, ended.slowest_us / 1e6)
         if ended is not None:
             self._note_durations(ended)
-        if ended is not None or now_s - self._last_arrival_s > _KEPT_S:
             self._arrivals = 0
-        if ended is None and has_arrivals:
+            return
+        if now_s - self._last_arrival_s > _KEPT_S:
+            self._arrivals = 0
+        if has_arrivals:
             if not self._arrivals:
                 self._first_arrival_s = now_s
             self._last_arrival_s = now_s

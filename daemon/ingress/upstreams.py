@@ -38,7 +38,7 @@ _STICKY_RECORDS_MAX = 900
 _WAITING_S = 30.0
 
 
-def chosen(
+def eligible_instances(
     pool: Sequence[Upstream], silent: Mapping[str, int], ejected: Collection[Upstream] = (), *, subset: str
 ) -> list[Upstream]:
     """The instances that get requests. Pure.
@@ -133,7 +133,7 @@ class Upstreams:
         """The instances of a pool that one DNS response lists."""
         pool = self.pools.get(name, ())
         ejected = set(filter(self.is_ejected, pool))
-        instances = chosen(pool, self._silent, ejected, subset=subset)
+        instances = eligible_instances(pool, self._silent, ejected, subset=subset)
         if name in self.sticky_pools:
             instances = instances[:_STICKY_RECORDS_MAX]
         elif len(instances) > _RECORDS_MAX:

@@ -119,7 +119,7 @@ def place_problem(problem: Problem, reader: Reader) -> Diagnostic | None:
     """The problem with its place in the text; None when that part of the text has an error already."""
     if _is_broken(problem.path, reader):
         return None
-    place = _config_place(problem, reader) or _find(problem.path, reader.places)
+    place = _config_place(problem, reader) or _nearest_place(problem.path, reader.places)
     make = warning if problem.is_warning else error
     return make(problem.message, place, suggestion=problem.suggestion)
 
@@ -135,15 +135,20 @@ def _is_broken(path: Path, reader: Reader) -> bool:
     return any(each in reader.broken for each in paths)
 
 
-def _find(path: Path, places: dict[Path, Range]) -> Range | None:
+def _nearest_place(path: Path, places: dict[Path, Range]) -> Range | None:
     """The nearest known place: that of the path itself, of the same block at job level, or of the enclosing block."""
     while True:
         if path in places:
             return places[path]
-        if len(path) > 1 and path[1] in ("update", "reschedule") and path[1:] in places:
-            return places[path[1:]]
-        if len(path) > 2 and path[2] == "restart" and (path[0], *path[2:]) in places:
-            return places[(path[0], *path[2:])]
+        # a path begins with the group and the task, which may inherit these blocks
+        in_job = path[1:]
+        job_may_define = len(path) > 1 and path[1] in ("update", "reschedule")
+        if job_may_define and in_job in places:
+            return places[in_job]
+        in_group = path[:1] + path[2:]
+        group_may_define = len(path) > 2 and path[2] == "restart"
+        if group_may_define and in_group in places:
+            return places[in_group]
         if not path:
             return None
         path = path[:-1]
@@ -161,7 +166,7 @@ def _config_place(problem: Problem, reader: Reader) -> Range | None:
     if value is None:
         return None
     place: Range | None = value.range
-    at_key = "unknown key" in problem.message or "is not supported" in problem.message
+    is_about_key = "unknown key" in problem.message or "is not supported" in problem.message
     for step in _STEP.finditer(path[-1].removeprefix("config.")):
         name, number = step.groups()
         if isinstance(value.data, list) and name is not None and len(value.data) == 1:
@@ -169,7 +174,7 @@ def _config_place(problem: Problem, reader: Reader) -> Range | None:
         if name is not None and isinstance(value.data, dict) and name in value.data:
             place = value.keys.get(name, value.range)
             value = value.data[name]
-            if not at_key and not isinstance(value.data, dict | list):
+            if not is_about_key and not isinstance(value.data, dict | list):
                 place = value.range
         elif number is not None and isinstance(value.data, list) and int(number) < len(value.data):
             value = value.data[int(number)]

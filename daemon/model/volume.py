@@ -322,7 +322,10 @@ def outdated(place: str) -> str:
 
 
 def settled(volume: DynamicVolume, outcome: VolumeOutcome) -> DynamicVolume | None:
-    """The record after this outcome; None: the volume is deleted. That of another revision changes nothing."""
+    """The record after its node has reported this outcome; None if the volume is now deleted.
+
+    An outcome for another revision changes nothing.
+    """
     if outcome.revision != volume.revision:
         return volume
     if volume.state == DELETING:
@@ -453,7 +456,10 @@ def bindings_in_force(job: Job, group: TaskGroup, bindings: Iterable[Binding]) -
             is_used = any(source_of(request, binding.index) == binding.volume for request in requests)
         else:
             is_used = group.sticky_node  # a binding without a volume is to host paths
-        if is_used and (binding.group == group.name or job.group(binding.group) is None):
+        if not is_used:
+            continue
+        is_own_or_orphaned = binding.group == group.name or job.group(binding.group) is None
+        if is_own_or_orphaned:
             by_index_and_volume.setdefault((binding.index, binding.volume), []).append(binding)
 
     def own_first(binding: Binding) -> int:

@@ -22,7 +22,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.exclusive import exclusive, followed
+from daemon.node.runner.exclusive import allocs_to_await, exclusive
 from daemon.node.runner.records import AllocRecord
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.store import Stored
@@ -119,7 +119,7 @@ class Allocations:
         if not (alloc.previous_allocation or exclusive(alloc)):
             # only a namesake can precede it, and a node may have thousands of others
             living = (runner for runner in living if runner.placed.alloc.name == alloc.name)
-        ids = followed(
+        ids = allocs_to_await(
             alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
         )
         here = [self.runners[alloc_id].done for alloc_id in ids]

@@ -144,7 +144,10 @@ class NodeIngress:
         not_installed = ""
         if program is None:
             not_installed = f"Caddy is not installed: there is no program {self._settings.caddy!r}"
-        if table is self._loaded_table and process.is_stored and not process.has_ended.is_set():
+        process_has_table = (
+            table is self._loaded_table and process.is_stored and not process.has_ended.is_set()
+        )
+        if process_has_table:
             status = await process.status()
         else:
             self._choose_program(program)

@@ -81,7 +81,8 @@ class Watch:
                 tries += 1
                 # a new cause is logged at once; messages that differ only in their numbers have the same cause
                 cause = "".join(char for char in error.message if not char.isdigit())
-                if tries in (1, 5) or tries % 50 == 0 or cause != logged_cause:
+                is_reminder_due = tries in (1, 5) or tries % 50 == 0
+                if is_reminder_due or cause != logged_cause:
                     logged_cause = cause
                     log.warning(
                         "cannot fetch this node's allocations from any server (try %d): %s", tries, error

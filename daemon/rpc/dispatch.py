@@ -277,7 +277,8 @@ class Dispatcher:
             return None
         asked = question(operation, body)
         is_http = authenticate(peer, asked).role is Role.HTTP
-        if is_http or (self.acl is not None and (asked.token or peer.role is Role.GUEST)):
+        acls_decide = self.acl is not None and (asked.token or peer.role is Role.GUEST)
+        if is_http or acls_decide:
             return asked
         admit(operation.name, operation.needs, peer.role)
         return None
@@ -294,7 +295,8 @@ class Dispatcher:
                     return acl
             elif getattr(request, "token", ""):
                 refuse(name, "only agents call it, and no token may")
-        if call.caller.role is Role.HTTP and peer.role in PASSES_HTTP and isinstance(needs, Capable):
+        came_over_http = call.caller.role is Role.HTTP and peer.role in PASSES_HTTP
+        if came_over_http and isinstance(needs, Capable):
             if call.caller.entry is Entry.TASK:
                 if self.task_acl is not None and self.task_acl.decides(request, call):
                     return self.task_acl

@@ -173,7 +173,7 @@ class Placer:
             shared.append(colocation(self.plan, group, lambda each, only: self.view(each, only).ranker))
         view = self.view(group, besides=shared)
         at = self.at(group, view.ranker, build_metric(view))
-        if self.volumes.by_one(group):
+        if self.volumes.needs_checks_per_alloc(group):
             view = self._by_volume(at, decision, view, shared)
         else:
             for request in (*decision.destructive, *decision.replacements):

@@ -188,7 +188,7 @@ class Volumes:
         row = self._tables.bindings.get((namespace, self.bound_id(job) if job is not None else job_id))
         return row.bindings if row is not None else ()
 
-    def bound(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
+    def updated_bindings(self, job: Job, allocs: Iterable[Allocation]) -> JobBindings | None:
         """The job's bindings, updated with where these allocations have their data; None if nothing changes."""
         if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
             return None
@@ -230,7 +230,7 @@ class Volumes:
             winners_last = sorted(
                 by_job[key], key=lambda alloc: (not alloc.terminal, alloc.create_index, alloc.id)
             )
-            if row := self.bound(job, winners_last):
+            if row := self.updated_bindings(job, winners_last):
                 rows.append(row)
         return rows
 

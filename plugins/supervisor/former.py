@@ -27,7 +27,7 @@ _PAUSE_S = 0.02
 def end_former(base: str) -> None:
     """Kill supervisors of an earlier directory at this path, with their tasks. The caller must have locked `base`."""
     own = {os.getpid(), os.getppid()}
-    former = [stat for stat in all_stats() if stat.pid not in own and _is_former(stat.pid, base)]
+    former = [stat for stat in all_stats() if stat.pid not in own and _is_former_supervisor(stat.pid, base)]
     if not former:
         return
     log(f"ending what was started for a data directory that was moved away from {base}")
@@ -35,7 +35,7 @@ def end_former(base: str) -> None:
     _signal(former, signal.SIGSTOP)
     _interrupt(former)
     until_s = time.monotonic() + _KILL_S
-    while (tasks := _below(former)) and time.monotonic() < until_s:
+    while (tasks := _descendants(former)) and time.monotonic() < until_s:
         _signal(tasks, signal.SIGKILL)
         time.sleep(_PAUSE_S)
     _signal(former, signal.SIGKILL)
@@ -62,15 +62,15 @@ def _remove_cgroups(base: str) -> None:
 def _interrupt(former: list[Stat]) -> None:
     """Send SIGINT to the main processes of the tasks, and give them a short time to end."""
     parents = {stat.pid for stat in former}
-    mains = [stat for stat in _below(former) if stat.ppid in parents]
+    mains = [stat for stat in _descendants(former) if stat.ppid in parents]
     _signal(mains, signal.SIGINT)
     pids = {stat.pid for stat in mains}
     until_s = time.monotonic() + _GRACE_S
-    while any(stat.pid in pids for stat in _below(former)) and time.monotonic() < until_s:
+    while any(stat.pid in pids for stat in _descendants(former)) and time.monotonic() < until_s:
         time.sleep(_PAUSE_S)
 
 
-def _is_former(pid: int, base: str) -> bool:
+def _is_former_supervisor(pid: int, base: str) -> bool:
     """Whether the process is a supervisor for this path, but has no file of the present directory open."""
     try:
         with open(f"/proc/{pid}/cmdline", "rb") as file:
@@ -88,7 +88,7 @@ def _is_former(pid: int, base: str) -> bool:
     return our_files.isdisjoint((info.st_dev, info.st_ino) for info in opened)
 
 
-def _below(roots: list[Stat]) -> list[Stat]:
+def _descendants(roots: list[Stat]) -> list[Stat]:
     """All living descendants of these processes."""
     stats = all_stats()
     pids = {root.pid for root in roots}

@@ -54,7 +54,8 @@ def find_members(main_pid: int, marker: str, start: int) -> list[Stat]:
     stats = [stat for stat in all_stats() if stat.start >= start]
     members = {main_pid} if main_pid else set()
     for stat in stats:
-        if (main_pid and main_pid in (stat.session, stat.pgrp)) or has_marker(stat.pid, marker):
+        is_led_by_main = main_pid and main_pid in (stat.session, stat.pgrp)
+        if is_led_by_main or has_marker(stat.pid, marker):
             members.add(stat.pid)
     grew = True
     while grew:

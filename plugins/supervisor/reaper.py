@@ -120,7 +120,8 @@ class Reaper:
                     living[pid] = stat.start
                 continue
             sweeps_seen = self._stale.get((pid, stat.start), 0) + 1
-            if is_follower or (stat.session != os.getsid(0) and sweeps_seen >= _STALE_SWEEPS):
+            is_abandoned = sweeps_seen >= _STALE_SWEEPS and stat.session != os.getsid(0)
+            if is_follower or is_abandoned:
                 _reap(pid)
             else:
                 stale[pid, stat.start] = sweeps_seen

@@ -242,7 +242,8 @@ class Task:
         self._close_pidfd()
         pid = self._read_pid_file()
         stat = read_stat(pid) if pid else None
-        if (code is not None and code != 0) or stat is None:
+        launcher_failed = code is not None and code != 0
+        if launcher_failed or stat is None:
             word = "an unknown status" if code is None else f"status {code}"
             self.fail(StartError("launch", f"the runtime exited with {word}", status=code))
             return
@@ -299,9 +300,9 @@ class Task:
             return
         if self.report_timer is not None:
             self.report_timer.cancel()
-        if self.layout is not None and (status["exit_code"] or status["signal"]):
-            status["oom_killed"] = bool(status.get("oom_killed") or group.oom_kills(self.layout))
-        if self.layout is not None:
+        if self.layout is not None:  # the task has a cgroup
+            if status["exit_code"] or status["signal"]:
+                status["oom_killed"] = bool(status.get("oom_killed") or group.oom_kills(self.layout))
             status["memory_peak_bytes"] = group.memory_peak(self.layout)
         status["ended_mono_ns"] = time.monotonic_ns()
         self.save("ending", durable=True, exit=status)

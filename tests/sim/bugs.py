@@ -341,7 +341,7 @@ BUGS = {
         apply_plan, "_place_block", _any_epoch, "not ready", 50, "nodes_change_under_plans"
     ),
     "start beside the last holder of a port": Bug(
-        allocations, "followed", lambda real: lambda *_: [], "wants port", 10
+        allocations, "allocs_to_await", lambda real: lambda *_: [], "wants port", 10
     ),
     "a node forgets what it has done": Bug(NodeStore, "put_record", lambda real: _nothing, "unwanted", 50),
     "a node does not hear that work is to end": Bug(

@@ -116,7 +116,7 @@ class Joiner:
     def offer(self) -> JoinOffer:
         """Ask what the cluster offers for this token. Raises: Conflict, if this machine does not fit."""
         offer = self.present(JOIN_CHECK, knows_private_ports=True)
-        _refuse(misfits(offer, LEVEL, encamp.__version__, time.time_ns()))
+        _refuse(join_obstacles(offer, LEVEL, encamp.__version__, time.time_ns()))
         return offer
 
     def check_ports(self, config: AgentConfig) -> None:
@@ -148,7 +148,7 @@ class Joiner:
             )
 
 
-def misfits(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[str]:
+def join_obstacles(offer: JoinOffer, level: int, version: str, wall_ns: int) -> list[str]:
     """Why a machine with this feature level, version and time may not join. Pure."""
     problems = []
     servers = [each.server for each in offer.servers]

@@ -141,7 +141,8 @@ def invite(
 
     The context has the addresses of all servers, the cluster's CA, and the -namespace of this command.
     """
-    if sum((login, management, bool(policies or roles))) != 1 or (login and ttl_s is not None):
+    has_one_source_of_rights = sum((login, management, bool(policies or roles))) == 1
+    if not has_one_source_of_rights or (login and ttl_s is not None):
         raise InvalidInput(
             "say what the user may do: give -policy or -role; or -management; or -login, which takes no -ttl"
         )

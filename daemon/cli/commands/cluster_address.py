@@ -55,8 +55,8 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
     with machine.locked():
         config = machine.config()
         old = old or _default_old(config)
-        is_own = config.server.enabled and old == config.listens_on("rpc")
-        new = _own_address(config, address) if is_own else address
+        is_this_server = config.server.enabled and old == config.listens_on("rpc")
+        new = _own_address(config, address) if is_this_server else address
         _check(old, new)
         if new == old:
             console.lines(
@@ -64,13 +64,16 @@ def set_address(ctx: click.Context, /, address: str, old: str, folder: Path | No
             )
             return
         changed = _rewrite(machine, old, new)
-        if is_own and config.client.enabled and not config.client.bind_wildcard_default_host_network:
+        tasks_bind_one_address = (
+            config.client.enabled and not config.client.bind_wildcard_default_host_network
+        )
+        if is_this_server and tasks_bind_one_address:
             _update_task_address(console, machine, config, old, new)
         machine.restart(machine.config())
     console.line(f"Replaced {old} by {new} in {', '.join(map(str, changed))}, and restarted the agent.")
     for name in _update_contexts(old, new):
         console.line(f'The context "{name}" uses the new address.')
-    if is_own:
+    if is_this_server:
         console.line(
             "On each machine that reaches no other server, run this before it counts as down, in about 40 s:"
         )

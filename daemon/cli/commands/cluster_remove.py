@@ -59,7 +59,7 @@ def remove(
     if not id_:
         session.console.line(clean(f"{plan.name} has been removed already."))
         return
-    unplaceable = [] if plan.obstacles else list(_without_a_place(session, plan))
+    unplaceable = [] if plan.obstacles else list(_unplaceable_jobs(session, plan))
     unplaceable_names = ", ".join(
         f"{namespace}/{job_id}" for namespace, job_id in (*unplaceable, *plan.tied_jobs)
     )
@@ -75,10 +75,11 @@ def remove(
         if not allow_outage:
             _require_running(session, plan)
     plan = session.call(api.REMOVAL_PLAN, id=id_)
-    if not (plan.obstacles or plan.jobs or plan.volumes):
+    is_removable = not (plan.obstacles or plan.jobs or plan.volumes)
+    if is_removable:
         _hand_over(session, plan)
     session.call(api.MACHINE_REMOVE, id=id_, timeout_s=_CHANGE_S)
-    session.console.lines(map(clean, _afterwards(plan)))
+    session.console.lines(map(clean, _closing_advice(plan)))
 
 
 def _require_removable(
@@ -87,10 +88,11 @@ def _require_removable(
     """Raise a Conflict that lists all obstacles which the options do not override."""
     obstacles = plan.obstacles
     # the jobs of a dead machine have lost their place already
-    if unplaceable_names and not plan.is_down and not allow_outage:
+    must_avoid_outage = not plan.is_down and not allow_outage
+    if unplaceable_names and must_avoid_outage:
         advice = "add a node, change or scale the jobs, or use -allow-outage"
         obstacles += (f"the other nodes have no place for all of {unplaceable_names}; {advice}",)
-    if plan.paused_replicas and not plan.is_down and not allow_outage:
+    if plan.paused_replicas and must_avoid_outage:
         replicas = ", ".join(plan.paused_replicas)
         advice = "run them as a job of their own, or use -allow-outage"
         obstacles += (f"all replicas of {replicas} would stop while the volumes of their job move; {advice}",)
@@ -138,7 +140,7 @@ def _steps(plan: RemovalPlan, unplaceable: str) -> Iterator[str]:
         yield f"remove the server {plan.server_id[:8]}, which leaves {', '.join(plan.servers)}"
 
 
-def _without_a_place(session: Session, plan: RemovalPlan) -> Iterator[tuple[str, str]]:
+def _unplaceable_jobs(session: Session, plan: RemovalPlan) -> Iterator[tuple[str, str]]:
     """The services that fit on no other node, as (namespace, id).
 
     The servers have checked the jobs that move with their volumes.
@@ -245,13 +247,13 @@ def _await_health(session: Session, jobs: list[tuple[str, str]]) -> list[tuple[s
         time.sleep(1)
         now_s = time.monotonic()
         for key in jobs:
-            if not _is_well(session, *key):
+            if not _is_job_healthy(session, *key):
                 well_since_s[key] = now_s
         jobs = [key for key in jobs if now_s - well_since_s[key] < _PROOF_S]
     return jobs
 
 
-def _is_well(session: Session, namespace: str, job_id: str) -> bool:
+def _is_job_healthy(session: Session, namespace: str, job_id: str) -> bool:
     pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
     stubs = (stub for page in pages for stub in page.jobs if stub.id == job_id)
     return all(stub.health in _WELL or _awaits_promotion(stub) for stub in stubs)
@@ -276,7 +278,7 @@ def _hand_over(session: Session, plan: RemovalPlan) -> None:
         session.call(api.RAFT_TRANSFER, id="", timeout_s=_CHANGE_S)
 
 
-def _afterwards(plan: RemovalPlan) -> Iterator[str]:
+def _closing_advice(plan: RemovalPlan) -> Iterator[str]:
     yield f"Removed {plan.name}."
     if plan.is_down:
         yield "If it ever starts again, it may run its old tasks until you run `encamp uninstall` on it."

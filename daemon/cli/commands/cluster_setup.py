@@ -323,7 +323,8 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
         machine.create(Path(config.key_file), keys.key_file)
     for file, content in keys.keyrings.items():
         machine.create(Path(config.data_dir, Path(file).name), content)
-    if is_server and config.tls.auto and config.ports.http != offer.settings.get("ports.http", Ports().http):
+    leader_http_port = offer.settings.get("ports.http", Ports().http)
+    if is_server and config.tls.auto and config.ports.http != leader_http_port:
         console.warn(
             "contexts will not fail over to this server, because its ports.http differs from the leader's"
         )

@@ -46,7 +46,9 @@ def backup(session: Session, volume: str, job: str, detach: bool) -> None:
         raise InvalidInput("specify either a volume or -job")
     if job:
         begin = partial(session.call, api.VOLUME_BACKUP, with_companions=True)
-        _in_turn(session, _one_of_each_set(session, _of_job(session, job)), begin, detach=detach)
+        _run_one_at_a_time(
+            session, _one_of_each_set(session, _backed_up_volumes_of(session, job)), begin, detach=detach
+        )
         return
     session.call(api.VOLUME_BACKUP, id=volume)
     follow(session, volume, detach=detach)
@@ -149,11 +151,11 @@ def restore(
     if job:
         if options["force"]:
             _await_node_statuses(session, session.namespace)
-        own = _of_job(session, job)
+        own = _backed_up_volumes_of(session, job)
         volumes = _with_snapshot(session, _without(own, options["excluded"]), options["snapshot"])
         if not with_linked:
             _require_unlinked(session, job, own)
-        _in_turn(session, _one_of_each_set(session, volumes), begin, detach=detach)
+        _run_one_at_a_time(session, _one_of_each_set(session, volumes), begin, detach=detach)
         return
     begin(id=volume)
     if others := session.call(VOLUME_GET, id=volume).backed_up_with:
@@ -199,7 +201,7 @@ def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
     return [each for each in found if not each.volume.copy_of and each.volume.state != DELETING]
 
 
-def _of_job(session: Session, job: str) -> list[DynamicVolume]:
+def _backed_up_volumes_of(session: Session, job: str) -> list[DynamicVolume]:
     """The volumes that the job writes to and that have a `backup` block. Raises: NotFound."""
     volumes = [each.volume for each in _summaries(session, session.namespace) if job in each.writers]
     if not any(each.backup for each in volumes):
@@ -250,7 +252,7 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
     return representatives
 
 
-def _in_turn(
+def _run_one_at_a_time(
     session: Session,
     volumes: Sequence[DynamicVolume],
     begin: Callable[..., object],
@@ -294,4 +296,4 @@ def _restore_lost(session: Session, begin: Callable[..., object], *, detach: boo
             "without that data, use `encamp volume delete -force`, and create them again"
         )
     representatives = _one_of_each_set(session, (each for each in volumes if each.backup))
-    _in_turn(session, representatives, begin, detach=detach, failures=failures)
+    _run_one_at_a_time(session, representatives, begin, detach=detach, failures=failures)

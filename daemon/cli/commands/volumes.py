@@ -176,14 +176,8 @@ def put_host_volume(
     session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace, **more)
     if is_new and wanted.plugin_id and not wanted.is_unfilled:
         _warn_of_backups(session, wanted, namespace)
-    if before is not None and before.backup and not wanted.backup:
-        session.console.warn(
-            f'volume "{wanted.name}" is no longer backed up, because its file has no backup block'
-        )
-    if before is not None and not before.node_id.startswith(wanted.node_id):
-        session.console.warn(
-            f'node_id has no effect: volume "{wanted.name}" has moved to node {short(before.node_id)}'
-        )
+    if before is not None:
+        _warn_of_differences(session, before, wanted)
     if detach:
         session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
         return
@@ -196,6 +190,18 @@ def put_host_volume(
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
     state = "was not created" if is_new else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
+
+
+def _warn_of_differences(session: Session, before: DynamicVolume, wanted: DynamicVolume) -> None:
+    """Warn if the file of an existing volume ends its backups, or names another node."""
+    if before.backup and not wanted.backup:
+        session.console.warn(
+            f'volume "{wanted.name}" is no longer backed up, because its file has no backup block'
+        )
+    if not before.node_id.startswith(wanted.node_id):
+        session.console.warn(
+            f'node_id has no effect: volume "{wanted.name}" has moved to node {short(before.node_id)}'
+        )
 
 
 def _report_ready(session: Session, volume: DynamicVolume, namespace: str) -> None:
@@ -319,6 +325,6 @@ def delete(session: Session, volume: str, force: bool, kind: str | None, detach:
         raise Conflict(
             f'volume "{found.name}" is not deleted yet: {why}; its node will retry, or -force deregisters it'
         )
-    stays = found.host_path and (force or not found.plugin_id)
-    rest = f"; {clean(found.host_path)} stays on its node" if stays else ""
+    directory_stays = found.host_path and (force or not found.plugin_id)
+    rest = f"; {clean(found.host_path)} stays on its node" if directory_stays else ""
     session.console.line(f'Deleted volume "{found.name}"{rest}.')

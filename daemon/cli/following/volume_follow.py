@@ -181,11 +181,8 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
         except KeyboardInterrupt:
             session.console.note(f"\nThe {what} continues; `encamp volume cancel {name}` stops it.")
             raise
-    operation = latest.volume.operation
-    if operation is not None and operation.id != followed.id and operation.previous is not None:
-        # another operation has begun, and carries the result of the one before it
-        operation = replace(followed, **asdict(operation.previous))
-    if operation is None or operation.id != followed.id:
+    operation = _final_record(followed, latest.volume.operation)
+    if operation is None:
         raise Conflict(
             f"the result of the {what} is unknown, because other operations have followed it; see `encamp volume "
             f"status {name}`"
@@ -195,6 +192,17 @@ def follow(session: Session, name: str, *, detach: bool, namespace: str = "") ->
     _report_success(session, initial, latest, operation)
     if {Step.STOP, Step.PAUSED_BACKUP} & set(followed.steps):
         await_users(session, initial.allocations)
+
+
+def _final_record(followed: VolumeOperation, newest: VolumeOperation | None) -> VolumeOperation | None:
+    """The followed operation with its result, given the volume's newest one. None if it is no longer known."""
+    if newest is None or newest.id == followed.id:
+        return newest
+    # another operation has begun, and may carry the result of the one before it
+    if newest.previous is None:
+        return None
+    previous = replace(followed, **asdict(newest.previous))
+    return previous if previous.id == followed.id else None
 
 
 def _show_steps(
@@ -241,7 +249,8 @@ def _report_retention(session: Session, initial: VolumeResponse, latest: VolumeR
     """After a backup, print which old snapshots were removed, and warn of volumes that have shrunk."""
     if initial.repository and latest.repository and not lost(latest.repository):
         removed = [each for each in initial.repository.snapshots if each not in latest.repository.snapshots]
-        if removed and len(latest.repository.snapshots) < SNAPSHOTS_LISTED:
+        is_list_complete = len(latest.repository.snapshots) < SNAPSHOTS_LISTED
+        if removed and is_list_complete:
             session.console.line(f"Removed the old snapshots {', '.join(removed)}.")
     names = {latest.volume.name, *initial.companions}
     for page in session.pages(REPOSITORY_LIST, namespace=latest.volume.namespace):

@@ -95,8 +95,9 @@ def links_problem(source: Source, parts: Sequence[str]) -> tuple[str, str] | Non
 
 def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
     path = artifact.destination
-    if "\0" in path or "${" in path or not path:
-        report.need("\0" not in path, "destination", "destination contains a NUL character")
+    report.need("\0" not in path, "destination", "destination contains a NUL character")
+    is_literal_path = path and "\0" not in path and "${" not in path
+    if not is_literal_path:
         return
     shown = place_in_allocation(task, path)
     if shown == "." or shown.startswith(".."):

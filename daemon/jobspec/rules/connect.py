@@ -95,7 +95,7 @@ def _check_sidecar(service: Service, sidecar: SidecarService, ports: _Ports, rep
     if proxy.local_service_port:
         ports.number(inner, "local_service_port", proxy.local_service_port)
     _check_address(inner, "local_service_address", proxy.local_service_address)
-    own = proxy.local_service_port or ports.inside(service.port_label) or service.port_label
+    service_port = proxy.local_service_port or ports.inside(service.port_label) or service.port_label
     for at, upstream in enumerate(proxy.upstreams):
         place = inner.below(f"upstreams[{at}]")
         _check_name(place, "destination_name", upstream.destination_name, may_interpolate=True)
@@ -110,9 +110,12 @@ def _check_sidecar(service: Service, sidecar: SidecarService, ports: _Ports, rep
                 upstream.local_bind_port,
                 f'the upstream "{upstream.destination_name}"',
             )
-            message = f"port {own} is already used by the service itself"
+            message = f"port {service_port} is already used by the service itself"
             place.need(
-                not own or upstream.local_bind_port != own, "local_bind_port", message, "choose another port"
+                not service_port or upstream.local_bind_port != service_port,
+                "local_bind_port",
+                message,
+                "choose another port",
             )
         else:
             ports.number(place, "local_bind_port", upstream.local_bind_port)

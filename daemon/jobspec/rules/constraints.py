@@ -59,7 +59,8 @@ def check_comparison(
         f"{article} {what} needs an attribute",
         'e.g. attribute = "${attr.kernel.name}"',
     )
-    if left and "${" not in left and (left.startswith("$") or "." in left):
+    looks_like_attribute = left.startswith("$") or "." in left
+    if looks_like_attribute and "${" not in left:
         report.warn(
             "attribute", f'"{left}" is plain text, the same on every node', f"write ${{{left.lstrip('$')}}}"
         )

@@ -52,7 +52,8 @@ def _check(job: Job, dependency: Dependency, report: Report) -> None:
     report.need(
         not (dependency.restart and dependency.job), "restart", "restart follows only a group of this job"
     )
-    if dependency.job or not dependency.group:
+    names_own_group = dependency.group and not dependency.job
+    if not names_own_group:
         return
     target = job.group(dependency.group)
     if target is None:
@@ -72,23 +73,26 @@ def targets(job: Job, dependency: Dependency, find: FindJob) -> Iterator[tuple[J
     other = find(dependency.job) if dependency.job not in ("", job.id) else job
     if other is None or not (dependency.job or dependency.group):
         return
-    for group in [other.group(dependency.group)] if dependency.group else other.task_groups:
-        if group is not None:
-            yield other, group
+    if not dependency.group:
+        for each in other.task_groups:
+            yield other, each
+    elif (group := other.group(dependency.group)) is not None:
+        yield other, group
 
 
 def cycle(job: Job, find: FindJob) -> list[Vertex]:
     """Groups that wait for each other, if the job's dependencies lead to some; the first is repeated at the end."""
+
+    def find_with_this_version(job_id: str) -> Job | None:
+        return job if job_id == job.id else find(job_id)
+
     graph: dict[Vertex, list[Vertex]] = {}
     queue = [(job, group) for group in job.task_groups]
     for owner, group in queue:
         if (owner.id, group.name) not in graph:
-            wanted = owner.dependencies(group)
-            found = [
-                each
-                for one in wanted
-                for each in targets(owner, one, lambda id_: job if id_ == job.id else find(id_))
-            ]
+            found: list[tuple[Job, TaskGroup]] = []
+            for dependency in owner.dependencies(group):
+                found += targets(owner, dependency, find_with_this_version)
             graph[owner.id, group.name] = [(other.id, target.name) for other, target in found]
             queue += found
     try:

@@ -35,20 +35,21 @@ def warn_if_hidden(task: Task, path: str, key: str, report: Report) -> None:
     for variable, directory in _DIRECTORIES.items():
         path = path.replace(variable, directory)
     owner, _, rest = place_in_allocation(task, path).partition("/")
-    top = rest.partition("/")[0]
-    if owner not in (task.name, "alloc") or "${" in top or _is_template_source(task, owner, rest):
+    top_folder = rest.partition("/")[0]
+    if owner not in (task.name, "alloc") or "${" in top_folder or _is_template_source(task, owner, rest):
         return
-    inside = f"alloc/{rest}" if owner == "alloc" else rest
+    path_in_task = f"alloc/{rest}" if owner == "alloc" else rest
     volumes = [posixpath.normpath(each.destination.strip("/")) for each in task.volume_mounts]
-    advice = f'{key} = "local/{posixpath.basename(inside)}"'
-    if volume := _cover(inside, volumes):
+    advice = f'{key} = "local/{posixpath.basename(path_in_task)}"'
+    is_in_every_container = owner == "alloc" or top_folder in ("", "local", "secrets")
+    if volume := _covering_mount(path_in_task, volumes):
         report.warn(key, f"the volume mounted at /{volume} hides this file from the task", advice)
     elif task.driver in CHROOT_DRIVERS:
-        if directory := _cover(inside, _OF_THE_NODE):
+        if directory := _covering_mount(path_in_task, _OF_THE_NODE):
             report.warn(
                 key, f"the node's /{directory}, which is mounted into the task, hides this file", advice
             )
-    elif owner != "alloc" and top not in ("", "local", "secrets") and top not in str(task.config):
+    elif not is_in_every_container and top_folder not in str(task.config):
         message = (
             "a container sees only local, secrets and the shared alloc directory, and no mount in "
             "config includes this file"
@@ -56,7 +57,7 @@ def warn_if_hidden(task: Task, path: str, key: str, report: Report) -> None:
         report.warn(key, message, advice)
 
 
-def _cover(path: str, mounts: Iterable[str]) -> str:
+def _covering_mount(path: str, mounts: Iterable[str]) -> str:
     """The mount point at or above a path; "" if there is none."""
     return next((each for each in mounts if f"{path}/".startswith(f"{each}/")), "")
 
@@ -64,4 +65,4 @@ def _cover(path: str, mounts: Iterable[str]) -> str:
 def _is_template_source(task: Task, owner: str, rest: str) -> bool:
     """The node reads such a file itself, so the task need not see it."""
     sources = (place_in_allocation(task, each.source) for each in task.templates if each.source)
-    return any(_cover(source, [f"{owner}/{rest}"]) for source in sources)
+    return any(_covering_mount(source, [f"{owner}/{rest}"]) for source in sources)

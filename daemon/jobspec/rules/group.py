@@ -88,11 +88,11 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             check_request(volume, group, inner)
         else:
             _check_host_volume(volume, inner)
-        everywhere = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
+        is_system_job = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         message = (
             f"per_alloc is not allowed in a {job.type} job, because all its allocations have the same index"
         )
-        inner.need(not (volume.per_alloc and everywhere), "per_alloc", message)
+        inner.need(not (volume.per_alloc and is_system_job), "per_alloc", message)
         has_canaries = group.update is not None and group.update.canary > 0
         message = (
             "per_alloc cannot be used with canaries: a canary would share the index, and so the "
@@ -154,13 +154,9 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         inner = report.below("update")
         check_update(group.update, job.type, inner)
         check_order(job, group, group.update, inner)
-        is_sized = bool(group.count) or job.multiregion is None
-        if (
-            job.type is JobType.SERVICE
-            and is_sized
-            and not group.target
-            and group.update.max_parallel > max(group.count, 1)
-        ):
+        is_count_set_by_region = not group.count and job.multiregion is not None
+        has_fixed_count = job.type is JobType.SERVICE and not is_count_set_by_region and not group.target
+        if has_fixed_count and group.update.max_parallel > max(group.count, 1):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"
             inner.warn("max_parallel", message, "all allocations of the group are updated at once")
 
@@ -230,15 +226,19 @@ def _check_networks(group: TaskGroup, report: Report) -> None:
 
 
 def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
-    """The hostname and the name servers of the allocation."""
-    own = network.is_own
+    """Check the network's hostname, aliases, segments and DNS settings."""
+    has_own_namespace = network.is_own
     message = 'requires a network namespace: set mode = "bridge"'
-    report.need(own or not network.hostname, "hostname", f"hostname {message}")
+    report.need(has_own_namespace or not network.hostname, "hostname", f"hostname {message}")
     report.need(network.mode == "bridge" or not network.aliases, "aliases", 'aliases require mode = "bridge"')
-    names = [each.name for each in network.segments]
-    report.need(network.mode == "bridge" or not names, "", 'a segment requires mode = "bridge"')
-    report.need(all(names) and len(set(names)) == len(names), "", "each segment needs a name of its own")
-    if names and all(each.internal for each in network.segments):
+    segment_names = [each.name for each in network.segments]
+    report.need(network.mode == "bridge" or not segment_names, "", 'a segment requires mode = "bridge"')
+    report.need(
+        all(segment_names) and len(set(segment_names)) == len(segment_names),
+        "",
+        "each segment needs a name of its own",
+    )
+    if segment_names and all(each.internal for each in network.segments):
         message = "a group whose segments are all internal cannot have ports"
         report.need(not (network.reserved_ports or network.dynamic_ports), "", message, "add another segment")
     for alias in (*network.aliases, *(alias for each in network.segments for alias in each.aliases)):
@@ -282,10 +282,18 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
         other = numbers.setdefault((port.value, port.host_network), port)
         if other is not port and not (port.ignore_collision and other.ignore_collision):
             report.error("static", f'port {port.value} is already used by "{other.label}" of the same group')
-    alias = port.host_network
-    report.need(not port.loopback or alias in ("", "default"), "loopback", "loopback excludes a host_network")
-    good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
-    report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')
+    host_network = port.host_network
+    report.need(
+        not port.loopback or host_network in ("", "default"), "loopback", "loopback excludes a host_network"
+    )
+    is_name_or_target = "${" not in host_network or (
+        host_network.startswith(("${attr.", "${meta.", "${node.")) and host_network.endswith("}")
+    )
+    report.need(
+        is_name_or_target,
+        "host_network",
+        f'"{host_network}" is neither a name nor a target such as ${{meta.net}}',
+    )
     if port.address:
         parsed = parse_ip_without_zone(port.address)
         report.need(
@@ -294,8 +302,10 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
             "address must be an IP address in its shortest form",
         )
         report.need(network.is_own, "address", 'address requires mode = "bridge", or a CNI network')
-        is_alone = alias in ("", "default") and not (port.loopback or port.all_addresses)
-        report.need(is_alone, "address", "address excludes host_network, loopback and all_addresses")
+        has_no_other_address = host_network in ("", "default") and not (port.loopback or port.all_addresses)
+        report.need(
+            has_no_other_address, "address", "address excludes host_network, loopback and all_addresses"
+        )
     if port.all_addresses:
         report.need(
             network.is_own, "all_addresses", 'all_addresses requires mode = "bridge", or a CNI network'

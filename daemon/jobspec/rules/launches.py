@@ -14,24 +14,26 @@ MISSED = ("skip", "once", "all")
 
 def check_launches(job: Job, report: Report) -> None:
     """Check the periodic and parameterized blocks, and max_running of the job and its groups."""
-    batch = job.type in _BATCH
+    is_batch = job.type in _BATCH
     if job.periodic is not None:
         inner = report.below("periodic")
-        inner.need(batch, "", "only batch jobs can be periodic", 'type = "batch"')
+        inner.need(is_batch, "", "only batch jobs can be periodic", 'type = "batch"')
         _check_periodic(job.periodic, inner)
     if job.parameterized_job is not None:
         inner = report.below("parameterized")
-        inner.need(batch, "", "only batch jobs can be parameterized", 'type = "batch"')
+        inner.need(is_batch, "", "only batch jobs can be parameterized", 'type = "batch"')
         _check_parameterized(job.parameterized_job, inner)
     _check_payload_file(job, report)
     if job.max_running:
-        launched = job.periodic is not None or job.parameterized_job is not None or bool(job.parent_id)
+        is_parent_or_launch = (
+            job.periodic is not None or job.parameterized_job is not None or bool(job.parent_id)
+        )
         report.need(job.max_running > 0, "max_running", "max_running cannot be negative")
         message = (
             "max_running of a job limits its launches, so only periodic and parameterized jobs can set it"
         )
         report.need(
-            launched,
+            is_parent_or_launch,
             "max_running",
             message,
             "to limit the allocations of a batch job, set max_running in the group",

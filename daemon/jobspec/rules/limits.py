@@ -13,7 +13,8 @@ def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list
     `is_exempt`: from the rules that restricted namespaces have had only since feature level 4.
     """
     report = Report()
-    if (space.max_priority or not is_exempt) and (why := priority_refusal(space, job.priority)):
+    is_priority_checked = space.max_priority or not is_exempt
+    if is_priority_checked and (why := priority_refusal(space, job.priority)):
         report.error("priority", why)
     if why := pool_refusal(space, job.node_pool):
         report.error("node_pool", why)
@@ -70,16 +71,16 @@ def _check_group(group: TaskGroup, namespace: str, may: Capabilities, report: Re
                 key, f'namespace {namespace!r} does not allow the {what} "{name}"', others and f"use {others}"
             )
 
-    modes = may.enabled_network_modes, may.disabled_network_modes
+    mode_limits = may.enabled_network_modes, may.disabled_network_modes
     for mode in [network.mode for network in group.networks] or ["host"]:
-        need(report, "network", "network mode", mode, modes)
+        need(report, "network", "network mode", mode, mode_limits)
     for task in group.tasks:
         inner = report.below(step("task", task.name))
         need(inner, "driver", "driver", task.driver, (may.enabled_task_drivers, may.disabled_task_drivers))
         # a container's own setting overrides the mode of its group
-        own = task.config.get("network_mode")
-        if own in ("host", "bridge", "none"):
-            need(inner.below("config"), "network_mode", "network mode", own, modes)
-        elif own and any(modes) and not str(own).startswith("task:"):
+        container_mode = task.config.get("network_mode")
+        if container_mode in ("host", "bridge", "none"):
+            need(inner.below("config"), "network_mode", "network mode", container_mode, mode_limits)
+        elif container_mode and any(mode_limits) and not str(container_mode).startswith("task:"):
             message = f"namespace {namespace!r} limits network modes, so only host, bridge or none can be named here"
             inner.below("config").error("network_mode", message)

@@ -56,12 +56,13 @@ def delays(policy: ReschedulePolicy) -> list[int]:
     result: list[int] = []
     before, delay = 0, policy.delay_ns
     for _ in range(min(policy.attempts, 10_000)):
-        limit = policy.max_delay_ns if policy.delay_function != "constant" and policy.max_delay_ns else delay
+        can_grow = policy.delay_function != "constant" and policy.max_delay_ns
+        limit = policy.max_delay_ns if can_grow else delay
         result.append(min(delay, limit))
         if policy.delay_function == "exponential":
             delay = min(delay * 2, limit)
         elif policy.delay_function == "fibonacci":
-            before, delay = delay, min(before + delay if before else delay, limit)
+            before, delay = delay, min(before + delay, limit)
     return result
 
 
@@ -88,7 +89,11 @@ def check_reschedule(policy: ReschedulePolicy, job_type: JobType, report: Report
     if policy.unlimited:
         return
     if policy.interval_ns < 15 * SECOND:
-        advice = "" if policy.interval_ns else f'e.g. interval = "{format_duration(_fitting(policy))}"'
+        advice = (
+            ""
+            if policy.interval_ns
+            else f'e.g. interval = "{format_duration(_sufficient_interval_ns(policy))}"'
+        )
         report.error("interval", "limited attempts need an interval of at least 15s", advice)
         return
     needed = sum(delays(policy))
@@ -97,10 +102,14 @@ def check_reschedule(policy: ReschedulePolicy, job_type: JobType, report: Report
             f"{many(policy.attempts, 'attempt')} would take {format_duration(needed)}, longer than the interval of"
             f" {format_duration(policy.interval_ns)}"
         )
-        report.error("interval", message, f"use an interval of at least {format_duration(_fitting(policy))}")
+        report.error(
+            "interval",
+            message,
+            f"use an interval of at least {format_duration(_sufficient_interval_ns(policy))}",
+        )
 
 
-def _fitting(policy: ReschedulePolicy) -> int:
+def _sufficient_interval_ns(policy: ReschedulePolicy) -> int:
     minute = 60 * SECOND
     return max(minute, -(-sum(delays(policy)) // minute) * minute)
 
@@ -157,8 +166,9 @@ def check_order(job: Job, group: TaskGroup, rules: UpdateStrategy | MigrateStrat
 def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: Report) -> None:
     one_of(report, "reconcile", disconnect.reconcile, _RECONCILE)
     report.need(disconnect.lost_after_ns >= 0, "lost_after", "lost_after cannot be negative")
-    for key in () if disconnect.lost_after_ns else ("replace", "reconcile"):
-        if getattr(disconnect, key) != getattr(DisconnectStrategy(), key):
+    for key in ("replace", "reconcile"):
+        is_set = getattr(disconnect, key) != getattr(DisconnectStrategy(), key)
+        if is_set and not disconnect.lost_after_ns:
             message = (
                 f"{key} has no effect without lost_after: the allocations of a node that is down are replaced"
             )

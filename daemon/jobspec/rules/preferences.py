@@ -21,12 +21,14 @@ def check_preferences(job: Job, report: Report) -> None:
     check_affinities(job.affinities, report)
     check_spreads(job.spreads, report)
     groups = job.task_groups
-    of_tasks = any(task.affinities for group in groups for task in group.tasks)
-    asked = {
-        "affinity": bool(job.affinities) or any(group.affinities for group in groups) or of_tasks,
+    has_task_affinities = any(task.affinities for group in groups for task in group.tasks)
+    used_blocks = {
+        "affinity": bool(job.affinities) or any(group.affinities for group in groups) or has_task_affinities,
         "spread": bool(job.spreads) or any(group.spreads for group in groups),
     }
-    for name in (name for name, there in asked.items() if there):
+    for name, is_used in used_blocks.items():
+        if not is_used:
+            continue
         if job.type is JobType.SYSTEM:
             report.error("", f"{name} is not allowed in a system job, which runs on every feasible node")
         elif job.type is JobType.SYSBATCH:
@@ -46,17 +48,20 @@ def check_spreads(spreads: Sequence[Spread], report: Report) -> None:
     """Check every spread block of a job or group."""
     for at, each in enumerate(spreads):
         inner = report.below(f"spread[{at}]")
-        target = each.attribute.startswith("${") and each.attribute.endswith("}")
+        is_interpolated = each.attribute.startswith("${") and each.attribute.endswith("}")
         advice = 'e.g. attribute = "${node.datacenter}"'
         inner.need(
-            target, "attribute", "a spread needs an attribute whose value differs between nodes", advice
+            is_interpolated,
+            "attribute",
+            "a spread needs an attribute whose value differs between nodes",
+            advice,
         )
         check_target("attribute", each.attribute, inner)
         inner.need(1 <= each.weight <= 100, "weight", f"weight must be between 1 and 100, not {each.weight}")
         percents = [target.percent for target in each.spread_target]
         inner.need(all(0 <= percent <= 100 for percent in percents), "", "percent must be between 0 and 100")
-        whole = sum(percents)
-        inner.need(whole <= 100, "", f"the percentages of a spread add up to {whole}, more than 100")
+        total = sum(percents)
+        inner.need(total <= 100, "", f"the percentages of a spread add up to {total}, more than 100")
         for value, times in Counter(target.value for target in each.spread_target).items():
             inner.need(times == 1, "", f'target "{value}" is given {times} times')
             inner.need(bool(value), "", "a target needs a value")

@@ -98,7 +98,10 @@ def _check_refused(definition: BlockDef, value: Any, report: Report) -> None:
                 "" if is_repeated else member.name, f"{member.restricted.what} are not allowed {_WHERE}"
             )
         elif isinstance(member, Child) and (block := member.block) is not None:
-            for each in inner.values() if isinstance(inner, dict) else inner if is_repeated else (inner,):
+            children = inner if is_repeated else (inner,)
+            if isinstance(inner, dict):
+                children = inner.values()
+            for each in children:
                 place = step(member.name, getattr(each, block.label)) if block.label else member.name
                 _check_refused(block, each, report.below(place))
 
@@ -169,19 +172,19 @@ def _check_files(task: Task, report: Report) -> None:
 
 
 def _check_services(services: tuple[Service, ...], labels: set[str], report: Report) -> None:
-    """The agent sends the requests of checks from the node's network, and shows the responses."""
+    """Allow checks only on the group's ports: the agent sends them from the node's network, and shows responses."""
     for service in services:
         for check in (each for each in service.checks if each.type != "script"):
-            is_own = check.address_mode == "alloc" or (check.port_label or service.port_label) in labels
+            is_own_port = check.address_mode == "alloc" or (check.port_label or service.port_label) in labels
             # it connects inside the allocation's network. Without one, the node lets it reach no other port
-            is_own |= bool(service.routes) and not check.address_mode
+            is_own_port |= bool(service.routes) and not check.address_mode
             message = f"a check may connect only to a port of its group {_WHERE}"
             advice = "name the port by its label, and remove `address`"
-            report.need(is_own and not service.address, step("service", service.name), message, advice)
+            report.need(is_own_port and not service.address, step("service", service.name), message, advice)
 
 
 def _check_registrations(group: TaskGroup, report: Report) -> None:
-    """Gateways and load balancers connect to whatever a service names, and they do so from a node's network."""
+    """Allow services to name only their own allocation, because proxies connect to them from a node's network."""
     for task in (None, *group.tasks):
         labels = {"", *port_labels(group), *(task.port_labels if task else ())}
         outer = report.below(step("task", task.name)) if task else report
@@ -192,11 +195,16 @@ def _check_registrations(group: TaskGroup, report: Report) -> None:
             if service.address and all(each.type == "script" for each in service.checks):
                 inner.error("address", f"a service may name only its own allocation {_WHERE}", "remove it")
             # the service of a sidecar or a gateway names a port inside the allocation
-            is_inside = service.address_mode in (*ALLOC_MODES, "driver") or service.connect is not None
-            is_inside |= bool(service.routes) and group.has_own_network
+            is_port_inside_alloc = (
+                service.address_mode in (*ALLOC_MODES, "driver") or service.connect is not None
+            )
+            is_port_inside_alloc |= bool(service.routes) and group.has_own_network
             message = f"a service may name only a port of its group {_WHERE}"
             inner.need(
-                is_inside or service.port_label in labels, "port", message, "name the port by its label"
+                is_port_inside_alloc or service.port_label in labels,
+                "port",
+                message,
+                "name the port by its label",
             )
             if (gateway := service.connect.gateway if service.connect else None) is not None:
                 message = (
@@ -204,9 +212,12 @@ def _check_registrations(group: TaskGroup, report: Report) -> None:
                 )
                 inner.need(gateway.terminating is None, "connect", message, "give the service a sidecar")
                 message = f"an ingress gateway may not listen in the node's network {_WHERE}"
-                is_own = gateway.ingress is None or group.has_own_network
+                avoids_node_network = gateway.ingress is None or group.has_own_network
                 inner.need(
-                    is_own, "connect", message, 'write network { mode = "bridge" }, with a dynamic port'
+                    avoids_node_network,
+                    "connect",
+                    message,
+                    'write network { mode = "bridge" }, with a dynamic port',
                 )
 
 

@@ -35,7 +35,8 @@ def check_job_routes(job: Job, report: Report) -> None:
             "give one of them another host or path",
         )
     for group in job.task_groups:
-        if group.routed and (group.count > 1 or group.target or job.type is JobType.SYSTEM):
+        may_have_replicas = group.count > 1 or group.target or job.type is JobType.SYSTEM
+        if group.routed and may_have_replicas:
             _check_template_restarts(group, report.below(step("group", group.name)))
 
 
@@ -84,7 +85,11 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
             inner.warn(
                 "", message, "use bridge mode without a port block, and give the service a port number"
             )
-        if route.is_protected and at < _CLAIMS_MAX and (address := _open_address(route, service.routes)):
+        if (
+            route.is_protected
+            and at < _CLAIMS_MAX
+            and (address := _unprotected_address(route, service.routes))
+        ):
             inner.warn(
                 "",
                 f"the service's pages of this route are also reachable without protection, at {address}",
@@ -95,18 +100,15 @@ def check_service_routes(group: TaskGroup, service: Service, *, has_label: bool,
             inner.warn("canary_percent", message, "set canary in the update block")
 
 
-def _open_address(protected: Route, routes: tuple[Route, ...]) -> str | None:
+def _unprotected_address(protected: Route, routes: tuple[Route, ...]) -> str | None:
     """Where another of a service's routes leads to the protected pages."""
     if protected.strips_prefix:
         return None  # the service tells such requests apart by X-Forwarded-Prefix
     routes = routes[:_CLAIMS_MAX]
     for other in routes:
         # a protected route below the other one is the remedy that the warning suggests
-        if (
-            _is_as_strict(other, protected)
-            or not other.strips_prefix
-            or protected.id.startswith(f"{other.id}/")
-        ):
+        is_below_other = protected.id.startswith(f"{other.id}/")
+        if is_below_other or _is_as_strict(other, protected) or not other.strips_prefix:
             continue
         address = other.id + protected.path.lower().rstrip("/")
         matching = [route for route in routes if f"{address}/".startswith(f"{route.id}/")]

@@ -33,13 +33,15 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
         inner = report.below(step("task", task.name))
         _check_services(group, task, inner)
         if task.lifecycle is not None and task.lifecycle.wait_for_checks:
-            of_main = (each for other in group.tasks if other.lifecycle is None for each in other.services)
-            has_checks = any(each.checks for each in (*group.services, *of_main))
+            main_services = (
+                each for other in group.tasks if other.lifecycle is None for each in other.services
+            )
+            has_checks = any(each.checks for each in (*group.services, *main_services))
             message = "wait_for_checks needs the hook poststart, and a check in the group or in a main task"
             inner.need(has_checks and task.lifecycle.hook == "poststart", "lifecycle", message)
         _check_script_tasks(task.services, [task.name], inner)
-    waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
-    if group.all_services and group.tasks and not waits:
+    has_shutdown_delay = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
+    if group.all_services and group.tasks and not has_shutdown_delay:
         message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"
         report.warn("", message, 'shutdown_delay = "5s" gives clients time to notice')
 
@@ -48,8 +50,8 @@ def _check_script_tasks(services: Sequence[Service], tasks: Sequence[str], repor
     """Each script needs one of these tasks to run in."""
     for at, service in enumerate(services):
         for position, check in enumerate(service.checks):
-            is_clear = check.task_name in tasks if check.task_name else len(tasks) == 1
-            if check.type == "script" and not is_clear:
+            is_task_known = check.task_name in tasks if check.task_name else len(tasks) == 1
+            if check.type == "script" and not is_task_known:
                 message = (
                     f'the script cannot run in the task "{check.task_name}"'
                     if check.task_name
@@ -77,7 +79,11 @@ def _check_services(group: TaskGroup, task: Task | None, report: Report) -> None
 def check_service(group: TaskGroup, task: Task | None, service: Service, report: Report) -> None:
     """Check one service of a task, or of the group."""
     labels = port_labels(group) | set(task.port_labels if task else ())
-    modes = ("auto", "host", *(("driver",) if task else ALLOC_MODES if group.has_own_network else ()))
+    modes: tuple[str, ...] = ("auto", "host")
+    if task:
+        modes += ("driver",)
+    elif group.has_own_network:
+        modes += ALLOC_MODES
     one_of(report, "provider", service.provider, ("consul", "nomad"))
     if not report.defers(service.name) and not SERVICE_NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'
@@ -171,8 +177,8 @@ def _check_check(
         ):
             if not report.defers(text):
                 one_of(report, key, text, known)
-        whole = "://" in check.path.partition("?")[0]
-        report.need(bool(check.path) and not whole, "path", "an http check needs a path", 'path = "/health"')
+        is_url = "://" in check.path.partition("?")[0]
+        report.need(bool(check.path) and not is_url, "path", "an http check needs a path", 'path = "/health"')
         _check_header(check, report)
     restart = check.check_restart
     if restart is not None:

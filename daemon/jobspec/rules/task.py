@@ -229,9 +229,12 @@ def check_identities(task: Task, report: Report) -> None:
 
 
 def _check_identity(task: Task, identity: Identity, report: Report) -> None:
-    good = _NAME.fullmatch(identity.name) is not None
+    is_valid_name = _NAME.fullmatch(identity.name) is not None
     report.need(
-        good, "name", f'"{identity.name}" is not a valid identity name', "use letters, digits, _ and -"
+        is_valid_name,
+        "name",
+        f'"{identity.name}" is not a valid identity name',
+        "use letters, digits, _ and -",
     )
     one_of(report, "change_mode", identity.change_mode, ("noop", "restart", "signal"))
     if identity.change_mode == "signal":

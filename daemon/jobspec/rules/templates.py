@@ -66,15 +66,17 @@ def _check_secret(task: Task, secret: Secret, report: Report) -> None:
 
 
 def _check_template(task: Task, template: Template, report: Report) -> None:
-    both = template.data and template.source
+    has_data_and_source = template.data and template.source
     advice = 'set data = "..." to the template\'s text, or source = "..." to the path of a file'
-    report.need(not both, "source", "a template cannot have both data and a source", advice)
+    report.need(not has_data_and_source, "source", "a template cannot have both data and a source", advice)
     if template.directory:
-        is_plain = posixpath.normpath(template.destination).startswith("local/") and not (
+        is_valid_directory = posixpath.normpath(template.destination).startswith("local/") and not (
             template.data or template.source or template.env
         )
         report.need(
-            is_plain, "directory", "a directory needs a destination below local/, and no data, source or env"
+            is_valid_directory,
+            "directory",
+            "a directory needs a destination below local/, and no data, source or env",
         )
     else:
         report.need(bool(template.data or template.source), "", "a template needs data or a source", advice)
@@ -93,18 +95,20 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
         )
         check_signal(template.change_signal, "change_signal", report)
     script = template.change_script
-    is_there = script is not None and bool(script.command)
+    has_script = script is not None and bool(script.command)
     if template.change_mode == "script":
-        report.need(is_there, "change_script", 'change_mode = "script" needs a change_script with a command')
+        report.need(
+            has_script, "change_script", 'change_mode = "script" needs a change_script with a command'
+        )
     report.need(template.splay_ns >= 0, "splay", "splay cannot be negative")
-    good = (
+    is_octal_mode = (
         template.perms.isdigit() and not set(template.perms) & set("89") and int(template.perms, 8) <= 0o777
     )
-    report.need(good, "perms", f'"{template.perms}" is not a valid file mode', 'e.g. perms = "0600"')
+    report.need(is_octal_mode, "perms", f'"{template.perms}" is not a valid file mode', 'e.g. perms = "0600"')
     if template.wait is not None:
         lowest, highest = template.wait.min_ns, template.wait.max_ns
-        fits = lowest >= 0 and (not highest or lowest <= highest)
-        report.need(fits, "wait", "min of wait cannot be negative, or more than max")
+        is_valid_range = lowest >= 0 and (not highest or lowest <= highest)
+        report.need(is_valid_range, "wait", "min of wait cannot be negative, or more than max")
     if template.data:
         _check_text(template, report)
 

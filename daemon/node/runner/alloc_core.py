@@ -99,13 +99,15 @@ class AllocCore:
 
     def update(self, spec: AllocSpec, now_ns: int) -> list[Effect]:
         """Apply an in-place update. A new deployment judges the health again."""
-        is_limit_moved = spec.max_run_ns != self.spec.max_run_ns and self.record.phase == AllocPhase.RUNNING
+        has_new_run_limit = (
+            spec.max_run_ns != self.spec.max_run_ns and self.record.phase == AllocPhase.RUNNING
+        )
         self.spec = spec
         for task in spec.tasks:
             if task.name in self.tasks:
                 self.tasks[task.name].spec = task
         effects: list[Effect] = []
-        if is_limit_moved:
+        if has_new_run_limit:
             effects.append(
                 self._max_run_timer(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN)
             )
@@ -222,7 +224,7 @@ class AllocCore:
         if self.record.phase != AllocPhase.RUNNING:
             return []
         restart = i.RestartTasks(reason=PAUSE_REASON, with_sidecars=True, all_tasks=input.starts_over)
-        return self._restart(restart, now_ns) if concerned(self.tasks.values(), restart) else []
+        return self._restart(restart, now_ns) if tasks_to_restart(self.tasks.values(), restart) else []
 
     def _unpause(self, input: i.Unpause, now_ns: int) -> list[Effect]:
         """End one pause. The pause must not fail a deployment, so the time to become healthy begins again."""
@@ -323,7 +325,7 @@ class AllocCore:
     def _restart(self, input: i.RestartTasks, now_ns: int) -> list[Effect]:
         """Start a restart, or add tasks to the one in progress."""
         in_progress = self.record.restart
-        names = concerned(self.tasks.values(), input)
+        names = tasks_to_restart(self.tasks.values(), input)
         if in_progress is not None:
             names = tuple(dict.fromkeys((*in_progress.tasks, *names)))  # without duplicates
             self._set(restart=msgspec.structs.replace(in_progress, tasks=names))
@@ -371,11 +373,12 @@ class AllocCore:
     # consequences of the tasks' states
 
     def _advance(self, now_ns: int) -> list[Effect]:
+        """Do what the current phase allows. Each step may enter the next phase, so the phase is read anew."""
         effects: list[Effect] = []
         if not self.record.started and any(task.record.state.started_at_ns for task in self.tasks.values()):
             self._set(started=True)
         if self.record.phase == AllocPhase.RUNNING:
-            self._look_for_an_end(now_ns)
+            self._begin_kill_if_over(now_ns)
         if self.record.phase == AllocPhase.RUNNING and self.record.restart is not None:
             effects += self._take_down(self.record.restart, now_ns)
         if self.record.phase == AllocPhase.RUNNING and self.record.restart is None and self.may_start_tasks:
@@ -386,7 +389,7 @@ class AllocCore:
             effects += self._poststop(now_ns)
         return effects
 
-    def _look_for_an_end(self, now_ns: int) -> None:
+    def _begin_kill_if_over(self, now_ns: int) -> None:
         """Start killing when a task has failed, when the leader is dead, or when all main tasks have ended."""
         others = [task for task in self.tasks.values() if task.spec.role != Role.POSTSTOP]
         dead = [task for task in others if task.record.phase == Phase.DEAD]
@@ -434,7 +437,7 @@ class AllocCore:
                 return []
             self._set(phase=AllocPhase.KILLING)
         effects: list[Effect] = []
-        for stage in stages(others):
+        for stage in stop_stages(others):
             alive = [task for task in stage if task.record.phase != Phase.DEAD]
             effects += self._kill_all([task for task in alive if not task.record.killed], now_ns)
             if any(task.record.phase != Phase.DEAD for task in stage):
@@ -446,11 +449,12 @@ class AllocCore:
         """Run the poststop tasks, or kill them if nothing has run or the stop is forced. Then tear down."""
         effects: list[Effect] = []
         tasks = self._tasks_with(Role.POSTSTOP)
-        wanted = self.record.started and not self.record.forced
+        should_run = self.record.started and not self.record.forced
         for task in tasks:
-            if task.record.phase == Phase.WAITING and wanted:
-                effects += task.step(i.Admit(), now_ns)
-            elif task.record.phase != Phase.DEAD and not task.record.killed and not wanted:
+            if should_run:
+                if task.record.phase == Phase.WAITING:
+                    effects += task.step(i.Admit(), now_ns)
+            elif task.record.phase != Phase.DEAD and not task.record.killed:
                 effects += task.step(i.Kill(why=self.record.kill_why, no_delay=True), now_ns)
         if all(task.record.phase == Phase.DEAD for task in tasks):
             self._set(phase=AllocPhase.CLEANING)
@@ -477,7 +481,8 @@ class AllocCore:
             if self.record.healthy is None:
                 self._unhealthy(now_ns, "The allocation has failed before it was healthy")
             return
-        if (health.must_complete or health.may_complete) and has_completed(self.record, self.tasks.values()):
+        is_completion_healthy = health.must_complete or health.may_complete
+        if is_completion_healthy and has_completed(self.record, self.tasks.values()):
             self._set(healthy=True, healthy_at_ns=now_ns)
         self._update_healthy_timer(health.min_healthy_ns, effects)
 
@@ -518,7 +523,7 @@ class AllocCore:
 # lifecycle hooks start it again.
 
 
-def stages(tasks: Iterable[TaskCore]) -> tuple[list[TaskCore], ...]:
+def stop_stages(tasks: Iterable[TaskCore]) -> tuple[list[TaskCore], ...]:
     """The tasks that stop together, in order. The last stage has all tasks; poststop tasks are in none."""
     others = [task for task in tasks if task.spec.role != Role.POSTSTOP]
     return (
@@ -528,7 +533,7 @@ def stages(tasks: Iterable[TaskCore]) -> tuple[list[TaskCore], ...]:
     )
 
 
-def concerned(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple[str, ...]:
+def tasks_to_restart(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple[str, ...]:
     """Names of the tasks that a restart applies to."""
     if wanted.task:
         return (wanted.task,)
@@ -547,9 +552,10 @@ def concerned(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple[str, .
 def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[list[Effect], bool]:
     """Stop the next tasks of a restart. Returns the effects, and whether all of the tasks have stopped."""
     effects: list[Effect] = []
-    for stage in stages(task for task in tasks if task.spec.name in round.tasks):
+    for stage in stop_stages(task for task in tasks if task.spec.name in round.tasks):
         for task in stage:
-            if task.record.phase != Phase.WAITING and task.record.after != After.AGAIN:
+            is_taken_down = task.record.phase == Phase.WAITING or task.record.after == After.AGAIN
+            if not is_taken_down:
                 effects += task.step(i.TakeDown(reason=round.reason), now_ns)
         if any(task.record.phase != Phase.WAITING for task in stage):
             return effects, False

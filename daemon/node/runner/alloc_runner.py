@@ -44,7 +44,7 @@ from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
 from daemon.node.runner.specs import AllocSpec, Role, alloc_spec, writes_volumes
-from daemon.node.runner.status import client_update, news
+from daemon.node.runner.status import changes_to_log, client_update
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
@@ -396,7 +396,7 @@ class AllocRunner:
         return variables
 
     def _log(self, update: Allocation) -> None:
-        status, events = news(self._logged, update)
+        status, events = changes_to_log(self._logged, update)
         self._logged = update
         for event in events:
             log.debug("allocation %s (%s): %s", self.alloc_id, update.name, event)

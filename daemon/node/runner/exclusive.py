@@ -33,11 +33,11 @@ def exclusive(alloc: Allocation) -> frozenset[Claim]:
     return frozenset(claims)
 
 
-def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> list[str]:
+def allocs_to_await(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> list[str]:
     """Ids of the allocations that must end before `alloc` may start. `others` says for each whether it shall end."""
     needs = exclusive(alloc)
 
-    def follows(other: Allocation, is_leaving: bool) -> bool:
+    def must_await(other: Allocation, is_leaving: bool) -> bool:
         # with start-first, the predecessor (`overlaps`) keeps running until this allocation is healthy
         if other.id == alloc.previous_allocation and other.id != alloc.overlaps:
             return True
@@ -49,4 +49,4 @@ def followed(alloc: Allocation, others: Iterable[tuple[Allocation, bool]]) -> li
             return True
         return bool(needs) and not needs.isdisjoint(exclusive(other))
 
-    return [other.id for other, is_leaving in others if follows(other, is_leaving)]
+    return [other.id for other, is_leaving in others if must_await(other, is_leaving)]

@@ -28,8 +28,8 @@ def well_since_ns(tasks: Iterable[TaskCore]) -> int | None:
                 return None
             since_ns = max(since_ns, record.state.started_at_ns)
             continue
-        lasting = role == Role.MAIN or role in SIDECARS
-        if lasting or not record.state.successful:
+        must_keep_running = role == Role.MAIN or role in SIDECARS
+        if must_keep_running or not record.state.successful:
             return None
         since_ns = max(since_ns, record.state.finished_at_ns)
     return since_ns

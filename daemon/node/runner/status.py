@@ -38,7 +38,7 @@ def description(core: AllocCore, status: ClientStatus) -> str:
     return f"Failed tasks: {', '.join(failed)}" if failed else _WORDS[status]
 
 
-def news(before: Allocation | None, after: Allocation) -> tuple[str, list[str]]:
+def changes_to_log(before: Allocation | None, after: Allocation) -> tuple[str, list[str]]:
     """For the agent's log: the status if it has changed, and the new events of the tasks."""
     status = ""
     if before is None or before.client_status != after.client_status:

@@ -332,7 +332,9 @@ class TaskCore:
             on_success=self.spec.on_success,
             jitter=input.jitter,
         )
-        if verdict.failed and recoverable and input.is_cut_off and self.spec.is_rescheduled:
+        # without contact to a leader, nothing can replace the allocation
+        is_replacement_blocked = self.spec.is_rescheduled and input.is_cut_off
+        if verdict.failed and recoverable and is_replacement_blocked:
             verdict = in_place_of_a_replacement(self.spec.policy, self.record.window)
         self._apply_verdict(verdict, now_ns)
         return effects

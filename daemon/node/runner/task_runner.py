@@ -369,7 +369,7 @@ class TaskRunner:
                 await self.driver().recover(effect.handle)
                 break
             except (DriverError, TimeoutError, EncampError) as error:
-                if isinstance(error, DriverError) and not error.recoverable and self._is_final(error):
+                if isinstance(error, DriverError) and not error.recoverable and self._is_conclusive(error):
                     self._lost(attempt, error.message)
                     return
                 tries += 1
@@ -389,7 +389,7 @@ class TaskRunner:
         if not waiter.done():
             self._post(i.Recovered(attempt=attempt))
 
-    def _is_final(self, error: DriverError) -> bool:
+    def _is_conclusive(self, error: DriverError) -> bool:
         """Whether the driver's answer is reliable. It is not while the driver cannot work (no supervisor, no
         engine)."""
         name = self.context.task.driver

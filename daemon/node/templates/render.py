@@ -216,7 +216,7 @@ class Renderer:
         return why
 
     async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
-        if self._context.has_delivered:
+        if self._context.knows_last_start:
             return await self._complete(works, inputs)
         async with Scope("start") as scope:
             scope.spawn(self._watcher.ask_any_server(self._reader), "stale reads")

@@ -40,7 +40,7 @@ class Remote:
                 context.placed().alloc.id,
                 context.name,
                 for_vault=True,
-                allow_stale=self._asks_any_server and not context.has_delivered,
+                allow_stale=self._asks_any_server and not context.knows_last_start,
             )
         except EncampError as error:
             self._asks_any_server = not self._asks_any_server

@@ -178,7 +178,10 @@ class Backups:
         by_action: dict[str, list[DynamicVolume]] = {}
         for member in self._members.values():
             policy = member.record.backup
-            if policy and policy.before and (self._site.users(member.record) or not is_offline):
+            if not policy or not policy.before:
+                continue
+            is_offline_and_unused = not self._site.users(member.record) and is_offline
+            if not is_offline_and_unused:
                 by_action.setdefault(policy.before, []).append(member.record)
                 member.ran_before = True
         for name, records in by_action.items():

@@ -185,7 +185,7 @@ class VolumeManager:
     async def of(self, alloc: Allocation, group: TaskGroup) -> dict[str, HostVolume]:
         """The dynamic volumes that an allocation asks for, by name, as soon as it may use them. Raises: DriverError."""
 
-        def asked() -> list[_Volume]:
+        def requested_volumes() -> list[_Volume]:
             return [
                 volume
                 for volume in self._volumes.values()
@@ -193,7 +193,7 @@ class VolumeManager:
             ]
 
         def blocking_pause() -> Pause | None:
-            for volume in asked():
+            for volume in requested_volumes():
                 if volume.pause and volume.pause.is_complete:
                     return volume.pause
             return None
@@ -201,7 +201,7 @@ class VolumeManager:
         while pause := blocking_pause():
             await pause.is_over.wait()
         usable = {}
-        for volume in asked():
+        for volume in requested_volumes():
             async with volume.lock:
                 pass  # waits for the end of an import
             name = volume.record.name
@@ -210,7 +210,8 @@ class VolumeManager:
                 usable[name] = kind(name=name, path=await self._usable_path(volume))
             except Conflict as error:
                 raise DriverError(error.message, recoverable=True) from None
-            if volume.record.is_unfilled and not (volume.outcome and volume.outcome.is_filled):
+            was_just_filled = volume.outcome and volume.outcome.is_filled
+            if volume.record.is_unfilled and not was_just_filled:
                 raise DriverError(f"host volume {name!r} is still to be filled", recoverable=True)
         return usable
 
@@ -416,7 +417,7 @@ class VolumeManager:
             has_new_revision = outcome is None or outcome.revision != volume.record.revision
             has_failed = outcome is not None and bool(outcome.error)
             if has_new_revision or (has_failed and now_s() >= retry_at_s):
-                volume.made = await self._carry_out(volume)
+                volume.made = await self._create_or_delete(volume)
                 retry_at_s = now_s() + RETRY_S
             await self._examine(volume)
 
@@ -479,7 +480,7 @@ class VolumeManager:
             await asyncio.sleep(wait_s)
             wait_s = min(RETRY_S, 2 * wait_s)
 
-    async def _carry_out(self, volume: _Volume) -> VolumeOutcome:
+    async def _create_or_delete(self, volume: _Volume) -> VolumeOutcome:
         """Create or delete the volume, as its record says. A failure becomes the outcome's error."""
         record = replace(volume.record, host_path=volume.path)
         outcome = VolumeOutcome(revision=record.revision)

@@ -76,12 +76,12 @@ class Pause:
         if is_move:
             await check_replaceable(self._site, self._volumes)
         else:
-            for user in self._concerned(is_move):
+            for user in self._allocs_to_pause(is_move):
                 await user.check_space()
         now_s = asyncio.get_running_loop().time
-        limit_s = _stop_limit_s(self._concerned(is_move))
+        limit_s = _stop_limit_s(self._allocs_to_pause(is_move))
         until_s = now_s() + limit_s
-        while active := [user for user in self._concerned(is_move) if not user.is_paused_by(self._key)]:
+        while active := [user for user in self._allocs_to_pause(is_move) if not user.is_paused_by(self._key)]:
             if now_s() > until_s:
                 raise _too_slow(active[0], limit_s)
             for user in self._site.order.first_to_stop(active):
@@ -104,7 +104,7 @@ class Pause:
                 raise _too_slow(busy[0], BATCH_S)
             await asyncio.sleep(_POLL_S)
 
-    def _concerned(self, is_move: bool) -> list[User]:
+    def _allocs_to_pause(self, is_move: bool) -> list[User]:
         """The users of the volumes, and the allocations that pause together with them."""
         users = self._site.users_of(self._volumes)
         companions = self._site.order.paused_with(users)

@@ -254,7 +254,7 @@ class VolumePlugins:
                         with suppress(ProcessLookupError):
                             os.killpg(process.pid, signal.SIGKILL)
                         await process.wait()
-                return _answer(
+                return _parse_output(
                     name, operation, code, _tail(out, _ANSWER_BYTES_MAX), _tail(errors, _ERROR_MAX)
                 )
 
@@ -265,7 +265,7 @@ def _tail(file: IO[bytes], length: int) -> str:
     return file.read(length).decode(errors="replace").strip()
 
 
-def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _PluginOutput:
+def _parse_output(name: str, operation: str, code: int, out: str, errors: str) -> _PluginOutput:
     """Parse what a plugin has printed; `delete` need not print anything. Raises: VolumeProblem."""
     output = _PluginOutput()
     try:

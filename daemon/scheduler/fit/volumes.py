@@ -50,43 +50,47 @@ class GroupVolumes:
         self.job = job
         self.fleet = fleet
         self.writers = input_.writers
-        self._named: dict[str, list[DynamicVolume]] = {}
+        self._volumes_by_name: dict[str, list[DynamicVolume]] = {}
         for volume in input_.volumes:
-            self._named.setdefault(volume.name, []).append(volume)
+            self._volumes_by_name.setdefault(volume.name, []).append(volume)
         live = {alloc.id for alloc in input_.allocs if not alloc.terminal}
         self._claims = list(input_.claims)
-        self._unmet = [claim for claim in self._claims if claim.alloc_id not in live]
+        #: the claims on sticky volumes that no live allocation holds.
+        self._unmet_claims = [claim for claim in self._claims if claim.alloc_id not in live]
         self._bindings = input_.bindings
-        self._bound: dict[str, dict[int, list[Binding]]] = {}
+        self._bindings_cache: dict[str, dict[int, list[Binding]]] = {}
 
-    def by_one(self, group: TaskGroup) -> bool:
+    def needs_checks_per_alloc(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
-        if self._bindings and self._bound_indexes(group) and not self._group_bindings(group):
-            return True
+        # a binding ties the allocation with a certain index to the node that has its data
+        is_bound = self._bindings and self._bindings_by_index(group)
+        if is_bound and not self._shared_bindings(group):
+            return True  # each allocation has its own bindings
         return any(each.per_alloc or each.sticky or each.type == "csi" for each in group.volumes.values())
 
-    def _bound_indexes(self, group: TaskGroup) -> dict[int, list[Binding]]:
+    def _bindings_by_index(self, group: TaskGroup) -> dict[int, list[Binding]]:
         """By allocation index, the bindings that exclude more nodes than the group's other checks do."""
-        if group.name not in self._bound:
-            by_index = self._bound[group.name] = {}
+        if group.name not in self._bindings_cache:
+            by_index = self._bindings_cache[group.name] = {}
             for binding in bindings_in_force(self.job, group, self._bindings):
                 if not self._is_redundant(group, binding) and binding.index < group.count:
                     by_index.setdefault(binding.index, []).append(binding)
-        return self._bound[group.name]
+        return self._bindings_cache[group.name]
 
     def _is_redundant(self, group: TaskGroup, binding: Binding) -> bool:
         """Whether the group needs the binding's volume in any case, and only one node has a volume of that name."""
         name = binding.volume
         is_to_host_paths = not name
         is_required = not is_to_host_paths and name != anonymous_name(self.job.id, group.name)
-        is_unique = len(self._named.get(name, ())) == 1 and not self._static(name).any()
+        is_unique = len(self._volumes_by_name.get(name, ())) == 1 and not self._nodes_with_static(name).any()
         return is_required and is_unique
 
-    def _group_bindings(self, group: TaskGroup) -> list[Binding]:
+    def _shared_bindings(self, group: TaskGroup) -> list[Binding]:
         """The bindings that apply to all allocations of the group."""
-        if not self._bindings or not (self.job.colocate or group.count == 1):
+        is_on_one_node = self.job.colocate or group.count == 1
+        if not self._bindings or not is_on_one_node:
             return []
-        bindings = (binding for of_index in self._bound_indexes(group).values() for binding in of_index)
+        bindings = (binding for of_index in self._bindings_by_index(group).values() for binding in of_index)
         one_per_place = {(binding.volume, binding.node_id): binding for binding in bindings}
         return list(one_per_place.values())
 
@@ -107,24 +111,24 @@ class GroupVolumes:
         """A group that wants to be the only writer of a dynamic volume has one allocation on a node at most."""
         for request in group.volumes.values():
             is_single = request.access_mode == SINGLE_WRITER and not request.read_only
-            if is_single and not request.per_alloc and request.source in self._named:
+            if is_single and not request.per_alloc and request.source in self._volumes_by_name:
                 return [DistinctHosts("group", group.name, f'single_writer: host volume "{request.source}"')]
         return []
 
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""
-        found = [*map(self._binding_check, self._group_bindings(group))]
+        found = [*map(self._binding_check, self._shared_bindings(group))]
         if group.keep_anonymous_volumes:
-            found += self._unready(anonymous_name(self.job.id, group.name))
+            found += self._readiness_checks(anonymous_name(self.job.id, group.name))
         is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         for request in group.volumes.values():
             if request.type == "csi":
                 if is_system:
-                    found.extend(self._fallback(group, request, 0))
+                    found.extend(self._csi_fallback_checks(group, request, 0))
             elif request.per_alloc:
                 found.append(self._any_index_check(request, group.count))
             else:
-                found.extend(self._checks(group, request, source_of(request, 0)))
+                found.extend(self._host_volume_checks(group, request, source_of(request, 0)))
         if is_system and self._csi is not None:
             found.extend(self._csi.of_system_job(group, self._allocs))
         return found
@@ -132,30 +136,32 @@ class GroupVolumes:
     def own(self, group: TaskGroup, index: int, previous: Allocation | None) -> list[Check]:
         """The additional checks for the allocation with that number, which replaces `previous`."""
         found = []
-        if not self._group_bindings(group):
-            found = [self._binding_check(binding) for binding in self._bound_indexes(group).get(index, ())]
+        if not self._shared_bindings(group):
+            found = [
+                self._binding_check(binding) for binding in self._bindings_by_index(group).get(index, ())
+            ]
         for request in group.volumes.values():
             source = source_of(request, index)
             if request.type == "csi":
-                found.extend(self._fallback(group, request, index))
+                found.extend(self._csi_fallback_checks(group, request, index))
             elif request.per_alloc:
-                found.extend(self._checks(group, request, source))
+                found.extend(self._host_volume_checks(group, request, source))
             if request.sticky:
                 wanted = {claim.volume_id for claim in self._claims_to_meet(group, source, previous)}
                 if wanted:
-                    mask = self._rows(source, partial(_is_one_of, wanted))
+                    mask = self._nodes_with_dynamic(source, partial(_is_one_of, wanted))
                     reason = f'claimed sticky volume "{source}" is elsewhere'
                     found.append(Check("volume_claim", reason, mask, source))
         if self._csi is not None:
             found.extend(self._csi.checks(group, index, (previous.id,) if previous is not None else ()))
         return found
 
-    def _fallback(self, group: TaskGroup, request: VolumeRequest, index: int) -> list[Check]:
+    def _csi_fallback_checks(self, group: TaskGroup, request: VolumeRequest, index: int) -> list[Check]:
         """The checks of the host volume that serves a request of the type `csi`; none if a CSI volume does."""
         source = source_of(request, index)
         if self._csi is not None and source in self._csi.volumes:
             return []
-        checks = self._checks(group, request, source)
+        checks = self._host_volume_checks(group, request, source)
         has_host_volume = checks[0].mask
         if has_host_volume.any() and self.job.may_use_host_volume(source):
             return checks
@@ -172,52 +178,60 @@ class GroupVolumes:
             if not request.sticky:
                 continue
             source = source_of(request, alloc.index)
-            here = {volume.id for volume in self._named.get(source, ()) if volume.node_id == alloc.node_id}
+            here = {
+                volume.id
+                for volume in self._volumes_by_name.get(source, ())
+                if volume.node_id == alloc.node_id
+            }
             for claim in self._claims_to_meet(group, source, previous):
                 if claim.volume_id in here:
                     self._claims.remove(claim)
-                    if claim in self._unmet:
-                        self._unmet.remove(claim)
+                    if claim in self._unmet_claims:
+                        self._unmet_claims.remove(claim)
                     break
 
     def _claims_to_meet(
         self, group: TaskGroup, source: str, previous: Allocation | None
     ) -> list[VolumeClaim]:
         """The next allocation must meet one of these claims: its predecessor's, or else any unmet one."""
-        ids = {volume.id for volume in self._named.get(source, ())}
+        ids = {volume.id for volume in self._volumes_by_name.get(source, ())}
         before = previous.id if previous is not None else ""
         own = [claim for claim in self._claims_on(group, ids, self._claims) if claim.alloc_id == before]
-        return own or list(self._claims_on(group, ids, self._unmet))
+        return own or list(self._claims_on(group, ids, self._unmet_claims))
 
     def _claims_on(
         self, group: TaskGroup, ids: set[str], claims: Sequence[VolumeClaim]
     ) -> Iterator[VolumeClaim]:
         return (claim for claim in claims if claim.task_group == group.name and claim.volume_id in ids)
 
-    def _static(self, source: str) -> Mask:
+    def _nodes_with_static(self, source: str) -> Mask:
         return present(self.fleet, f"volume.{source}")
 
-    def _rows(self, source: str, keep: Callable[[DynamicVolume], bool] | None = None) -> Mask:
+    def _nodes_with_dynamic(self, source: str, keep: Callable[[DynamicVolume], bool] | None = None) -> Mask:
         """Rows of the nodes that have a dynamic volume of that name."""
         mask = np.zeros(self.fleet.length, dtype=np.bool_)
-        for volume in self._named.get(source, ()):
+        for volume in self._volumes_by_name.get(source, ()):
             row = self.fleet.row_of.get(volume.node_id, -1)
             if row >= 0 and (keep is None or keep(volume)):
                 mask[row] = True
         return mask
 
-    def _unready(self, source: str) -> list[Check]:
+    def _readiness_checks(self, source: str) -> list[Check]:
         """The checks that exclude the nodes whose dynamic volume of this name is not ready."""
         found = []
-        for status in sorted({each.status for each in self._named.get(source, ())} - {READY}):
+        for status in sorted({each.status for each in self._volumes_by_name.get(source, ())} - {READY}):
             # a node that already runs this system job stays feasible. Otherwise the scheduler would stop the
             # allocation, which only the volume operation may do
             is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
             busy = {each.node_id for each in self._allocs if is_system and not each.terminal}
             ids = {
-                each.id for each in self._named[source] if each.status == status and each.node_id not in busy
+                each.id
+                for each in self._volumes_by_name[source]
+                if each.status == status and each.node_id not in busy
             }
-            mask = ~self._rows(source, partial(_is_one_of, ids)) | self._static(source)
+            mask = ~self._nodes_with_dynamic(source, partial(_is_one_of, ids)) | self._nodes_with_static(
+                source
+            )
             kind, words = ("volume_offline", status) if status == "offline" else ("volume_state", "not ready")
             found.append(Check(kind, f'host volume "{source}" is {words}', mask, source))
         return found
@@ -227,16 +241,16 @@ class GroupVolumes:
         mask = np.zeros(self.fleet.length, dtype=np.bool_)
         for index in range(count):
             source = source_of(request, index)
-            mask |= self._static(source) | self._rows(source)
+            mask |= self._nodes_with_static(source) | self._nodes_with_dynamic(source)
         source = request.source or request.name
         return Check("volume", f'missing host volume "{source}[n]"', mask, f"{source}[n]")
 
-    def _checks(self, group: TaskGroup, request: VolumeRequest, source: str) -> list[Check]:
+    def _host_volume_checks(self, group: TaskGroup, request: VolumeRequest, source: str) -> list[Check]:
         """The checks that a node has the volume `source`, and that the request may use it."""
-        static = self._static(source)
-        dynamic = self._rows(source) & ~static
+        static = self._nodes_with_static(source)
+        dynamic = self._nodes_with_dynamic(source) & ~static
         checks = [Check("volume", f'missing host volume "{source}"', static | dynamic, source)]
-        if existing := self._named.get(source):
+        if existing := self._volumes_by_name.get(source):
             row = self.fleet.row_of.get(existing[0].node_id, -1)
             node = f'node "{self.fleet.names[row]}"' if row >= 0 else "a node that is gone"
             others = f" and {len(existing) - 1} more" if len(existing) > 1 else ""
@@ -255,13 +269,15 @@ class GroupVolumes:
             exclude("volume_sticky", f'host volume "{source}" is static, not for sticky use', static)
         if dynamic.any():
             key = (self.job.namespace, self.job.id, group.name)
-            checks += self._unready(source)
+            checks += self._readiness_checks(source)
             access, attachment = modes(request)
-            unfit = self._rows(source, lambda volume: not volume.offers(request))
+            unfit = self._nodes_with_dynamic(source, lambda volume: not volume.offers(request))
             exclude(
                 "volume_mode", f'host volume "{source}" is not for {access}, {attachment}', unfit & dynamic
             )
-            busy = self._rows(source, lambda volume: shut_out(request, key, self.writers.get(volume.id, ())))
+            busy = self._nodes_with_dynamic(
+                source, lambda volume: shut_out(request, key, self.writers.get(volume.id, ()))
+            )
             exclude("volume_writer", f'host volume "{source}" has another writer', busy & dynamic)
         return checks
 

@@ -189,7 +189,8 @@ def _stop_users(
     users = volumes.users(records, leaving=is_leaving)
     for user in users:
         job = draft.tables.jobs.get((user.namespace, user.job_id))
-        if job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH) and Step.STOP in operation.steps:
+        is_batch = job is not None and job.type in (JobType.BATCH, JobType.SYSBATCH)
+        if is_batch and Step.STOP in operation.steps:
             continue  # this batch job began after the step `wait`; the node waits until it has finished
         group = volumes.group_of(user)
         must_end = is_leaving and (is_switch or group is None or ends_before_move(group))

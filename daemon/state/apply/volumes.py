@@ -166,7 +166,7 @@ def bind(draft: Draft, job: Job, allocs: Iterable[Allocation]) -> None:
     """Record where these allocations have their data."""
     if draft.tables.feature_level < OPERATIONS_SINCE:
         return
-    row = Volumes(draft.tables).bound(job, allocs)
+    row = Volumes(draft.tables).updated_bindings(job, allocs)
     if row is not None:
         draft.put(draft.tables.bindings, row)
 

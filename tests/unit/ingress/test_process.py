@@ -11,7 +11,7 @@ import pytest
 
 from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
-from daemon.ingress.upstreams import Upstreams, chosen
+from daemon.ingress.upstreams import Upstreams, eligible_instances
 from daemon.model.ingress import IngressConfig, KeyPair, Requests, Upstream
 from tests.support.banks import bank
 
@@ -38,7 +38,7 @@ async def respond(wire, age_s=0, **pools):
 
 def test_silent_machines_are_avoided_unless_all_are_and_canaries_get_only_their_share():
     def pick(*silent, canaries=False):
-        return chosen(
+        return eligible_instances(
             [A, B, CANARY], {each.address: 9 for each in silent}, subset="canary-" if canaries else ""
         )
 

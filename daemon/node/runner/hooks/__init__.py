@@ -20,8 +20,8 @@ class HookEntry(NamedTuple):
     path: str
     #: true if the task uses the hook.
     applies: Callable[[TaskContext], object]
-    #: the hook adds to `Start.delivered`, which is then saved for the next agent.
-    delivers: bool = False
+    #: the hook adds secrets, tokens or variables to `Start.delivered`, which is saved for the next agent.
+    provides_secrets: bool = False
 
 
 #: in the order of their `prestart`; each may use what the earlier ones produced. Tokens and secrets precede all files,
@@ -33,12 +33,12 @@ TASK_HOOKS = [
     HookEntry(".anonymous_volumes:AnonymousVolumeHook", lambda c: c.task.driver in ("docker", "podman")),
     HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
     HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),
-    HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),
-    HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, delivers=True),
-    HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, delivers=True),
+    HookEntry(".identity:IdentityHook", lambda c: c.task.identities, provides_secrets=True),
+    HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, provides_secrets=True),
+    HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, provides_secrets=True),
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
-    HookEntry(".templates:TemplateHook", lambda c: c.task.templates, delivers=True),
+    HookEntry(".templates:TemplateHook", lambda c: c.task.templates, provides_secrets=True),
     HookEntry(".seeds:CopiesHook", lambda c: lasting_copies(c.placed().job, c.placed().group, c.task)),
     HookEntry(".seeds:SeedsHook", lambda c: any(mount.seed for mount in c.task.volume_mounts)),
     HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),

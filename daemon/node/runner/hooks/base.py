@@ -83,8 +83,8 @@ class TaskContext:
     post: Callable[[i.AllocInput], None]
     #: the environment, tokens and secrets of the last start.
     delivered: Delivered = field(default_factory=Delivered)
-    #: whether there was such a start since the machine has booted.
-    has_delivered: bool = False
+    #: whether `delivered` is from a real start. False before the first one, and after a reboot.
+    knows_last_start: bool = False
     #: return further values to redact, which a hook has read but not delivered yet.
     secret_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
     #: why the allocation's record is not on disk; "": it is.

@@ -26,16 +26,24 @@ class HookChain:
         self._scope = scope
         self._entries = [entry for entry in TASK_HOOKS if entry.applies(context)]
         self._poststarts: list[asyncio.Task[None]] = []
-        self._delivers = any(entry.delivers for entry in self._entries)
-        saved = delivered.load(context.layout, context.name) if self._delivers else None
-        context.delivered = saved or context.delivered
-        context.has_delivered = saved is not None
+        self._gets_secrets = any(entry.provides_secrets for entry in self._entries)
+        self._restore_last_start()
+
+    def _restore_last_start(self) -> None:
+        """Load the environment, tokens and secrets of the task's last start, if an earlier agent saved them."""
+        context = self._context
+        saved = delivered.load(context.layout, context.name) if self._gets_secrets else None
+        context.knows_last_start = saved is not None
+        if saved is not None:
+            context.delivered = saved
 
     @property
     def can_redact(self) -> bool:
         """Whether all secrets of the task are known. False after a reboot, until it starts with current data."""
         context = self._context
-        return not self._delivers or (context.has_delivered and not context.delivered.has_unknown_values)
+        return not self._gets_secrets or (
+            context.knows_last_start and not context.delivered.has_unknown_values
+        )
 
     def _hook(self, entry: HookEntry) -> TaskHook:
         module, _, name = entry.path.partition(":")
@@ -49,9 +57,9 @@ class HookChain:
         start = Start(capabilities, delivered.Delivered(seed=last.seed, keys=last.keys))
         for entry in self._entries:
             await self._hook(entry).prestart(start)
-        if self._delivers:
+        if self._gets_secrets:
             context.delivered = start.delivered
-            context.has_delivered = True
+            context.knows_last_start = True
             context.save()
         return start
 

@@ -113,11 +113,12 @@ class CSIPluginHook(TaskHook):
                 info = await plugin.probe()
                 was_ready = was_ready or info.healthy
                 age_s = now_s() - began_s
+                # a starting plugin gets a few seconds before it is reported as unhealthy
+                is_starting = not was_ready and age_s < _UNHEALTHY_S
                 if not was_ready and age_s >= timeout_s:
                     why = f'the CSI plugin "{config.id}" is not ready after {timeout_s:g} s: {info.health_description}'
                     context.post(i.CheckFailed(task=context.name, reason=context.redact(why)))
-                # report changes, but give a starting plugin a few seconds before it is reported as unhealthy
-                elif info != plugin.info and (was_ready or age_s >= _UNHEALTHY_S):
+                elif info != plugin.info and not is_starting:
                     plugin.info = replace(info, health_description=context.redact(info.health_description))
                     csi.set_plugin(running.task_id, plugin)
                     state = "healthy" if info.healthy else f"unhealthy: {info.health_description}"

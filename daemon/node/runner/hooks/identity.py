@@ -148,7 +148,7 @@ class IdentityHook(TaskHook):
         """
         name = self.context.name
         deps = self.context.deps
-        is_first_start = not self.context.has_delivered
+        is_first_start = not self.context.knows_last_start
         max_s = 1.0 if is_first_start else _BACKOFF_MAX_S
         tries = 0
         while True:

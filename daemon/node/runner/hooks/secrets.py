@@ -15,7 +15,7 @@ class SecretHook(TaskHook):
         """Wait until all of them exist. A restart uses the last values instead."""
         context = self.context
         renderer = context.shared(Renderer)
-        patience_s = RESTART_PATIENCE_S if context.has_delivered else None
+        patience_s = RESTART_PATIENCE_S if context.knows_last_start else None
         try:
             start.delivered.secrets |= await renderer.secrets(start, patience_s)
         except NoData as error:

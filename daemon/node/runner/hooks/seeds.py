@@ -52,7 +52,7 @@ class SeedsHook(TaskHook):
             volume = start.volumes.get(source_of(request, placed.alloc.index))
             if volume is None or request.read_only:
                 raise HookError(f"a seed needs a writable dynamic volume, and {request.source!r} is none")
-            holders = self._holders(mount.volume)
+            holders = self._tasks_with_copies(mount.volume)
             try:
                 async with asyncio.timeout(_STOP_S):
                     for holder, _ in holders:
@@ -64,7 +64,7 @@ class SeedsHook(TaskHook):
             for text in await in_thread(self._merge, volume.path, mount, holders):
                 self.context.note(f'Volume "{volume.name}": {text}', EventType.TASK_SETUP)
 
-    def _holders(self, label: str) -> list[tuple[User, str]]:
+    def _tasks_with_copies(self, label: str) -> list[tuple[User, str]]:
         """The ended or stopping tasks whose writable copies must be merged into the volume `label`.
 
         Returns pairs of an allocation's runner and a task's name. Of allocations with the same name, the newest counts.

@@ -171,7 +171,8 @@ class ServiceHook:
         mode = check.check.address_mode
         if mode == "driver" and (address := self._address_of(check.task)):
             return check._replace(probe=replace(check.probe, host=address))
-        if mode == "driver" or (mode in ALLOC_MODES and not check.probe.host):
+        lacks_own_address = mode == "driver" or (mode in ALLOC_MODES and not check.probe.host)
+        if lacks_own_address:
             host, port = check.on_node
             return check._replace(probe=replace(check.probe, host=host, port=port))
         return check

@@ -53,7 +53,7 @@ class TemplateHook(TaskHook):
         templates, inputs = self._renderer.resolve(start.capabilities, delivered)
         previous = await asyncio.to_thread(self._previous_files, templates)
         if previous is not None:
-            patience_s = RESTART_PATIENCE_S if self.context.has_delivered else BOOT_PATIENCE_S
+            patience_s = RESTART_PATIENCE_S if self.context.knows_last_start else BOOT_PATIENCE_S
             inputs = inputs._replace(patience_s=patience_s)
         try:
             texts = await self._renderer.texts(templates, inputs)
@@ -99,7 +99,7 @@ class TemplateHook(TaskHook):
         delivered.notified = previous.digests
         delivered.rendered_ns = dict(last.rendered_ns)
         delivered.inherit_values(last)
-        if not self.context.has_delivered:
+        if not self.context.knows_last_start:
             # the files date from before a reboot, so the secrets in them are unknown and cannot be redacted
             delivered.has_unknown_values = True
             delivered.first += previous.env.values()
@@ -244,7 +244,8 @@ class TemplateHook(TaskHook):
                     continue
                 digest = files.digest(texts[path])
                 is_current = digests.get(path) == digest and files.exists(layout, task.name, path)
-                if not is_current or path in self._dirty or (is_start and policy.render_templates):
+                must_rewrite = path in self._dirty or (is_start and policy.render_templates)
+                if must_rewrite or not is_current:
                     files.write_file(layout, task.name, path, texts[path], template, owner)
                     self._dirty.add(path)
                     digests[path] = digest

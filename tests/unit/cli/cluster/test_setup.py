@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from daemon.api.joining import JoinOffer, ServerPortList
 from daemon.cli import contexts
 from daemon.cli.cluster import configure
-from daemon.cli.cluster.joiner import misfits, read_ticket
+from daemon.cli.cluster.joiner import join_obstacles, read_ticket
 from daemon.cli.cluster.machine import Machine
 from daemon.config.generated import SECURE, inherited
 from daemon.model.armor import armor
@@ -60,7 +60,7 @@ def test_a_machine_needs_a_fitting_version_and_clock(role, level, ahead_s, words
     offer = JoinOffer(
         role=role, node_pool="", region="", datacenter="", feature_level=5, wall_ns=0, servers=servers
     )
-    found = misfits(offer, level, "x", ahead_s * 10**9)
+    found = join_obstacles(offer, level, "x", ahead_s * 10**9)
     assert len(found) == bool(words) and words in "".join(found)
 
 
@@ -70,7 +70,7 @@ def test_a_server_record_from_before_the_upgrade_refuses_nobody(role):
     offer = JoinOffer(
         role=role, node_pool="", region="", datacenter="", feature_level=4, wall_ns=0, servers=servers
     )
-    assert not misfits(offer, 4, "0.4.0", 0)
+    assert not join_obstacles(offer, 4, "0.4.0", 0)
 
 
 def write(machine, given=SECURE):

@@ -242,7 +242,7 @@ async def test_each_token_is_renewed_at_its_own_time(tmp_path):
     def agent():
         deps = Stub(watcher=Stub(tokens=sign), random_=random.Random(1), now_ns=lambda: now_ns)
         return IdentityHook(
-            Stub(name="web", deps=deps, has_delivered=True, placed=lambda: Stub(alloc=Stub(id="id")))
+            Stub(name="web", deps=deps, knows_last_start=True, placed=lambda: Stub(alloc=Stub(id="id")))
         )
 
     delivered = Delivered()

@@ -64,7 +64,7 @@ def plugged_in():
     CALLS.clear()
     TASK_HOOKS.extend(
         [
-            HookEntry(f"{__name__}:First", lambda c: True, delivers=True),
+            HookEntry(f"{__name__}:First", lambda c: True, provides_secrets=True),
             HookEntry("no_such_module:Unused", lambda c: c.task.name == "other"),
             HookEntry(f"{__name__}:Second", lambda c: True),
         ]
