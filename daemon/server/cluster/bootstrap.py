@@ -110,6 +110,11 @@ class Bootstrap:
         self.waits_for = ""
         log.info("server %s is of cluster %s", self._record.id, self._log.cluster_id)
         await self._announce()
+        # The snapshot may have had the present record, although a later entry replaces it: a server can return to an
+        # earlier address or version.
+        while not self._log.has_replayed:
+            await asyncio.sleep(_POLL_S)
+            await self._announce()
 
     async def _step(self) -> None:
         answers = await self._ask_all()

@@ -8,6 +8,7 @@ import signal
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
@@ -203,3 +204,23 @@ async def test_a_cluster_forms_although_its_founder_is_interrupted_after_its_fir
     await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
     for host in hosts:
         await until("the job", lambda host=host: host.server.context.state.job("default", "one"))
+
+
+@pytest.mark.parametrize("setting", ["rpc_address", "raft_address", "name", "datacenter"])
+async def test_a_server_that_returns_to_an_earlier_setting_announces_it(network, tmp_path, setting):
+    hosts = await network.three(tmp_path)
+    leader = await network.leader()
+    server = next(host for host in hosts if host is not leader)
+    network.others["other"] = server
+    first = server.config.cluster
+
+    def stored(host):
+        return getattr(host.log.state.server(server.id), setting, None)
+
+    await until("its record", lambda: stored(server) is not None)
+    # after each restart, its state is at first that of this snapshot
+    await server.log.snapshot()
+    await server.restart(cluster=replace(first, **{setting: "other"}))
+    await until("the new setting", lambda: stored(leader) == stored(server) == "other")
+    await server.restart(cluster=first)
+    await until("the first setting", lambda: stored(leader) == getattr(first, setting))
