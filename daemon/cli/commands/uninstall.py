@@ -109,9 +109,9 @@ def uninstall(
         console.line(f"The data and the keys stay in {' and '.join(map(str, kept))}.")
     if purge:
         for setting, path in outside.items():
-            console.warn(
-                f"the {setting} {path} stays with its data, because it is outside the data_dir; "
-                "delete encamp's files in it before this machine is reused"
+            console.line(
+                f"The {setting} {path} stays with its data, because it is outside the data_dir; "
+                "delete encamp's files in it before this machine is reused."
             )
     if purge and Path(saved := contexts_path(os.environ)).exists():
         console.line(f"Your contexts stay in {saved}, with their tokens.")
