@@ -89,6 +89,8 @@ class Engine:
         self.lag = Lag()
         self._stored_at_start = core.last_index
         self._has_replayed = False
+        #: the server ignores all others, so that it can neither lead nor help to elect a leader.
+        self.is_fenced = False
         self.fault: EncampError | None = None
         #: the error with which writes are refused while the disk is full.
         self.full: StoreFull | None = None
@@ -194,6 +196,8 @@ class Engine:
 
     def on_message(self, sender: str, message: AnyMessage) -> None:
         """Handle a message from another server."""
+        if self.is_fenced:
+            return
         try:
             self.core.step(sender, message)
         except PeerFault as fault:

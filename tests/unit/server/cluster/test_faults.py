@@ -224,3 +224,35 @@ async def test_a_request_waits_until_a_new_leader_has_its_services(network: Netw
         done, _ = await asyncio.wait([writing], timeout=0.2)
         assert not done
     assert (await writing).index
+
+
+@pytest.mark.parametrize("was_off", [True, False])
+async def test_a_majority_that_returns_after_a_recovery_forms_no_second_cluster(network, tmp_path, was_off):
+    hosts = await network.three(tmp_path)
+    leader = await network.leader()
+    survivor = next(host for host in hosts if host is not leader)
+    lost = [host for host in hosts if host is not survivor]
+    await run_job(leader, "one")
+    await until("the job", lambda: jobs(survivor) == {"one"})
+    survivor.is_cut = True
+    await until("the leader to be missed", lambda: survivor.log.last_contact_s > 3)
+    await survivor.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
+    if was_off:
+        for host in lost:
+            await host.log.snapshot()
+        await asyncio.gather(*(host.restart() for host in lost))
+    survivor.is_cut = False
+    await asyncio.sleep(20)
+    await run_job(survivor, "two")
+
+    # also while the recovered server is away
+    survivor.is_cut = True
+    await asyncio.sleep(20)
+    for host in lost:
+        with pytest.raises(Unavailable, match="was recovered as cluster"):
+            await run_job(host, "three")
+
+    # the way back from a recovery that was a mistake
+    for host in lost:
+        await host.restart()
+    await run_job(await network.leader(but=survivor), "three")
