@@ -25,6 +25,7 @@ class SecretHook(TaskHook):
         start.delivered.first += renderer.values()
 
     async def obstacle(self, capabilities: Capabilities) -> str:
+        """Why the task's secrets could not be read in a new allocation, or "" if they could."""
         return await self.context.shared(Renderer).obstacle(capabilities)
 
     async def stop(self) -> None:

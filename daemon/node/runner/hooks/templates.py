@@ -134,6 +134,7 @@ class TemplateHook(TaskHook):
             await pacing.debounce(templates, changed)
 
     async def obstacle(self, capabilities: Capabilities) -> str:
+        """Why the task's templates could not be rendered in a new allocation, or "" if they could."""
         return await self._renderer.obstacle(capabilities)
 
     async def stop(self) -> None:

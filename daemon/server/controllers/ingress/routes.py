@@ -139,7 +139,7 @@ class RouteController(Controller):
         self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
         self._with_suspects: set[tuple[str, str]] = set()
         self._stale_jobs = set(self._context.state.routes.claims)
-        self._is_stale = True
+        self._is_config_stale = True
 
     def subscriptions(self) -> list[Subscription]:
         return [on_every_entry(self.observe)]
@@ -152,8 +152,8 @@ class RouteController(Controller):
             self._observe_instances(changes)
         is_in_use = bool(self.backends) or "ingress" in changes.tables
         if is_in_use and self._affects_config(changes):
-            self._is_stale = True
-        if self._is_stale or self._stale_jobs:
+            self._is_config_stale = True
+        if self._is_config_stale or self._stale_jobs:
             self.wake()
 
     def _observe_jobs(self, jobs: Changed[Job]) -> None:
@@ -194,8 +194,19 @@ class RouteController(Controller):
 
     def refresh(self) -> None:
         """Bring the attributes up to date. Raises: EncampError, if secrets cannot be decrypted."""
-        if not (self._is_stale or self._stale_jobs):
+        if not (self._is_config_stale or self._stale_jobs):
             return
+        self._update_backends()
+        if self._is_config_stale:
+            self.config = self._config()
+            self._is_config_stale = False
+            self.config_version = _version(self.config)
+            self.on_config()
+        self._update_pools()
+        self.changed.notify()
+
+    def _update_backends(self) -> None:
+        """Derive the backends of the stale jobs again, and note whether the configuration must follow."""
         state = self._context.state
         for key in self._stale_jobs:
             job = state.job(*key)
@@ -207,14 +218,7 @@ class RouteController(Controller):
         before = _configured(self.backends)
         self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
         if _configured(self.backends) != before:
-            self._is_stale = True
-        if self._is_stale:
-            self.config = self._config()
-            self._is_stale = False
-            self.config_version = _version(self.config)
-            self.on_config()
-        self._update_pools()
-        self.changed.notify()
+            self._is_config_stale = True
 
     def _update_pools(self) -> None:
         """Derive the upstreams of each pool, and which pools have only suspected instances."""
