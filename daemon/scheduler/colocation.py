@@ -14,8 +14,9 @@ import numpy as np
 from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS, amounts
 from daemon.model.job import Job, TaskGroup
+from daemon.model.volume import source_of
 from daemon.scheduler.context import PlanContext
-from daemon.scheduler.fit.feasible import Check
+from daemon.scheduler.fit.feasible import Check, present
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.score import CLOSED
 from daemon.scheduler.usage import group_usage
@@ -67,9 +68,30 @@ def _nowhere(plan: PlanContext) -> Check:
         if fleet.alive.any() and (least := lacks[fleet.alive].min()) > 0:
             reason += f"; they need {needed} {what}, and at most {max(0, needed - least)} are free"
             remedy = f"request {least} {what} less, or {remedy}"
+    nodes_by_volume = _nodes_by_volume(plan)
+    if absent := [name for name, node_ids in nodes_by_volume.items() if not node_ids]:
+        reason += f"; these host volumes do not exist: {', '.join(absent)}"
+        remedy = "create the missing volumes on one node; for a Compose project, run its file again"
+    elif nodes_by_volume and not set.intersection(*nodes_by_volume.values()):
+        reason += f"; its host volumes are on different nodes: {', '.join(nodes_by_volume)}"
+        remedy = "bring the volumes to one node with `encamp volume move`"
     # these nodes take no work anyway; they pass, so that the explanation names their state as the obstacle
     is_away = np.isin(fleet.state, [STATE_WORDS.index(each) for each in ("ineligible", *_LEFT)])
     return Check("colocate", reason, is_away & (missing.max(axis=0) <= 0), remedy)
+
+
+def _nodes_by_volume(plan: PlanContext) -> dict[str, set[str]]:
+    """For each dynamic host volume that the job needs, the ids of the nodes that have one of that name."""
+    requests = (
+        request for group in plan.job.task_groups if group.count for request in group.volumes.values()
+    )
+    names = {source_of(request, 0) for request in requests if request.type != "csi"}
+    found = {}
+    for name in sorted(names):
+        is_static = present(plan.fleet, f"volume.{name}").any()
+        if not is_static:
+            found[name] = {volume.node_id for volume in plan.input.volumes if volume.name == name}
+    return found
 
 
 def _current(plan: PlanContext) -> int:

@@ -16,6 +16,7 @@ from daemon.model.disruption import Disruption
 from daemon.model.enums import DeploymentStatus
 from daemon.model.job import Job
 from daemon.model.policies import SECOND, UpdateStrategy
+from daemon.model.volume import MOVE
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -61,6 +62,8 @@ class Wait(NamedTuple):
 
     def describe(self, state: State, now_ns: int) -> str:
         """What the operation waits for, and how to end the wait."""
+        if self.disruption is Disruption.DRAIN and (volume := _moving_volume(state, self.job)):
+            return f'The drain of group "{self.group}" waits while the volume "{volume}" of its job moves.'
         advice = _OVERRIDES[self.disruption]
         deployment = state.latest_deployment(*self.job.key)
         if deployment is not None and deployment.status is DeploymentStatus.FAILED:
@@ -76,6 +79,14 @@ class Wait(NamedTuple):
         purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
         budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
         return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'
+
+
+def _moving_volume(state: State, job: Job) -> str:
+    """The name of a volume of the job that is being moved, or ""."""
+    for volume in state.volumes.of_job(job):
+        if volume.step and volume.operation is not None and volume.operation.kind == MOVE:
+            return volume.name
+    return ""
 
 
 def restarting_agent(state: State, alloc: Allocation) -> str:

@@ -289,6 +289,30 @@ async def test_a_volume_does_not_move_where_its_job_cannot_follow(site, group, w
         )
 
 
+async def test_a_drain_does_not_advise_stopping_a_job_whose_volume_is_moving(site):
+    await site.volume()
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.NODE_DRAIN, node_id=site.nodes["a"].id, drain_spec=api.DrainSpec(move_volumes=True))
+    await site.perform(Step.COPY)
+    await asyncio.sleep(3)
+    [wait] = (await site.kit.why("db")).waits
+    assert 'volume "pg" of its job moves' in wait and "alloc stop" not in wait
+
+
+@pytest.mark.parametrize(
+    ("node", "why"), [(None, "do not exist: wal"), ("b", "are on different nodes: pg, wal")]
+)
+async def test_a_colocated_job_names_the_volumes_that_block_it(site, node, why):
+    await site.volume("pg")
+    if node:
+        await site.volume("wal", node)
+    groups = tuple(replace(using(name).task_groups[0], name=name) for name in ("pg", "wal"))
+    await site.kit.run(replace(using("pg"), task_groups=groups, colocate=True))
+    await site.settle()
+    assert site.places() == []
+    assert why in str(await site.kit.why("db"))
+
+
 async def test_only_the_destination_of_a_move_may_read_the_volume(site):
     await site.volume()
     await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
