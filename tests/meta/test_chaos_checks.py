@@ -9,7 +9,7 @@ import pytest
 from tests.chaos import checks, play, report
 from tests.chaos.play import Result
 from tests.chaos.programs import Crash, Failure, Refusal, run
-from tests.chaos.rounds import ACTIONS, ENDURANCE, Round, random_rounds
+from tests.chaos.rounds import ACTIONS, ENDURANCE, RECIPES, Round, random_rounds
 from tests.chaos.timeline import Health, Message, Request, Step, Timeline
 from tests.support import known_failures
 from tests.support.known_failures import KnownFailure
@@ -142,7 +142,11 @@ def test_each_known_failure_names_its_round_as_the_table_does():
 def test_random_rounds_reach_every_action_and_can_be_repeated_by_name():
     rounds = list(itertools.islice(random_rounds(1), 2000))
     assert rounds == list(itertools.islice(random_rounds(1), 2000))
-    assert {name for round_ in rounds for name in round_.actions} == set(ACTIONS) - {"quiet", *ENDURANCE}
+    assert {name for round_ in rounds for name in round_.actions} == set(ACTIONS) - {
+        "quiet",
+        *ENDURANCE,
+        *RECIPES,
+    }
     assert {len(round_.actions) for round_ in rounds} == {1, 2}
     assert [Round.parse(str(round_)) for round_ in rounds] == rounds
 
