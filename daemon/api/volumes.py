@@ -64,6 +64,8 @@ class VolumeSummary(Wire, frozen=True, kw_only=True):
     #: its node is down or gone; a new leader is still waiting for it.
     is_lost: bool = False
     is_unheard: bool = False
+    #: its node is down after a drain or an orderly shutdown, and so may only be rebooting.
+    is_shut_down: bool = False
     #: the jobs that use it, or have their data in it.
     jobs: tuple[str, ...] = ()
     #: the same without those that only read it.

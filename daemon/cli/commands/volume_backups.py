@@ -286,14 +286,28 @@ def _await_node_statuses(session: Session, namespace: str) -> None:
 
 def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
     _await_node_statuses(session, "*")
-    volumes = [each.volume for each in _summaries(session, "*") if each.is_lost]
-    if not volumes:
+    lost = [each for each in _summaries(session, "*") if each.is_lost]
+    if not lost:
         session.console.line("No volume is on a node that is down or gone.")
-    failures = []
+    failures = [
+        f'volume "{each.volume.name}" was not restored, because its node {clean(each.node_name)} was drained or shut '
+        "down, and may only be rebooting. If it will not return, use `encamp volume restore -force -job JOB`"
+        for each in lost
+        if each.is_shut_down
+    ]
+    volumes = [each.volume for each in lost if not each.is_shut_down]
     if without := [each.name for each in volumes if not each.backup]:
         failures.append(
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "
             "without that data, use `encamp volume delete -force`, and create them again"
         )
     representatives = _one_of_each_set(session, (each for each in volumes if each.backup))
-    _run_one_at_a_time(session, representatives, begin, detach=detach, failures=failures)
+
+    def begin_if_still_lost(*, id: str, namespace: str) -> None:
+        # the restores before this one may have taken hours
+        for each in _summaries(session, namespace):
+            if each.volume.id == id and not each.is_lost:
+                raise Conflict(f'volume "{each.volume.name}" was not restored, because its node is up again')
+        begin(id=id, namespace=namespace)
+
+    _run_one_at_a_time(session, representatives, begin_if_still_lost, detach=detach, failures=failures)

@@ -225,6 +225,7 @@ class VolumeEndpoints:
             volume=volume,
             node_name=node.name if node else "",
             is_lost=node is None or node.lost,
+            is_shut_down=node is not None and node.lost and node.is_drained,
             is_unheard=node is not None and not node.lost and self._is_unheard(node),
             jobs=tuple(sorted(jobs)),
             writers=tuple(sorted(writers)),

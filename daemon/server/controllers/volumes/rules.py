@@ -15,7 +15,7 @@ from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
 from daemon.model.backup import AGENT_RESTARTED
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
-from daemon.model.enums import JobType, TaskStateName
+from daemon.model.enums import JobType, NodeStatus, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
@@ -82,6 +82,8 @@ def obstacle(state: State, record: DynamicVolume) -> str:
     # a forced restore has no step that stops the users, since the old volume's node is unreachable anyway
     is_forced_restore = operation.kind == RESTORE and Step.STOP not in operation.steps
     if is_forced_restore and not record.copy_of:
+        if node is not None and node.status == NodeStatus.READY:
+            return f"node {node.name} has returned, and its data may be newer than the backup"
         return ""
     if node is None:
         return f"node {record.node_id[:8]} is unreachable"

@@ -327,6 +327,21 @@ async def test_only_the_destination_of_a_move_may_read_the_volume(site):
         await site.as_node(site.nodes["c"].id, api.NODE_FETCH_FILES, query=api.FileQuery(), **asked)
 
 
+async def test_a_forced_restore_ends_without_a_switch_if_the_old_node_returns_first(site):
+    await site.volume(backup=NIGHTLY)
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.perform()
+    await site.lose("a")
+    await site.call(api.VOLUME_RESTORE, id="pg", node_id="c", force=True)
+    await site.perform(Step.RESTORE)
+    site.lost.clear()
+    await asyncio.sleep(10)
+    await site.perform()
+    assert site.places() == ["a"] and site.volumes() == [("pg", "a", "ready")]
+    assert "has returned" in (await site.call(api.VOLUME_GET, id="pg")).volume.operation.error
+
+
 async def test_a_forced_restore_keeps_the_old_node_from_using_its_copy(site):
     await site.volume(backup=NIGHTLY)
     await site.kit.run_and_settle(using("pg"))
