@@ -437,6 +437,8 @@ class NodeAgent:
         except NodeRemoved as error:
             log.critical("%s. Its tasks are stopped, because they have been replaced", error)
             self._reporter.mute()
+            if self.ingress is not None:
+                self.ingress.drop_routes()
             await self._allocations.end_tasks()
             # the agent stays, so that `encamp uninstall` can ask it
             await asyncio.Event().wait()

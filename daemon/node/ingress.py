@@ -108,6 +108,11 @@ class NodeIngress:
                 self._table = table
                 self._changed.notify()
 
+    def drop_routes(self) -> None:
+        """Close the ports. Clients then try another ingress node, instead of waiting for outdated instances."""
+        self._table = Table()
+        self._changed.notify()
+
     def _can_reach(self, instance: Upstream) -> bool:
         """False for the loopback address of another node, which here would lead to somebody else's port."""
         return instance.node_id in ("", self._node.node_id) or not is_loopback(instance.address)

@@ -50,6 +50,7 @@ def replace_dead(cluster: Cluster) -> None:
             machine.boot()
             pause(20)
             _expect_servers(cluster, 2)
+            expect("the removed machine to stop serving routes", lambda: not machine.processes("caddy"))
             _uninstall(cluster, machine)
         join(cluster, machine)
     _expect_servers(cluster, 3)
