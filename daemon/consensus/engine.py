@@ -210,9 +210,13 @@ class Engine:
     def _complain(self, sender: str, fault: PeerFault) -> None:
         """Log a warning, but not too often: a server of another cluster may send messages without end."""
         now_s = self._loop.time()
-        if now_s >= self._quiet_until_s.get(sender, 0.0):
-            self._quiet_until_s = {sender: now_s + COMPLAIN_S}
-            _log.warning("%s", fault)
+        if now_s < self._quiet_until_s.get(sender, 0.0):
+            return
+        self._quiet_until_s = {
+            other: until_s for other, until_s in self._quiet_until_s.items() if until_s > now_s
+        }
+        self._quiet_until_s[sender] = now_s + COMPLAIN_S
+        _log.warning("%s", fault)
 
     def on_unreachable(self, server_id: str) -> None:
         """Handle that a message to this server was not delivered."""

@@ -27,7 +27,8 @@ POLL_S = 3.0
 #: the first check comes before the first election.
 _FIRST_CHECK_S = 0.2
 _ADVICE = (
-    "to bring this machine back, stop its agent, move its data_dir away, and start it again as a new server"
+    "to bring this machine back, run `encamp uninstall -purge -keep-program` and `encamp cluster join` on it; "
+    "if it was set up by hand, stop its agent, move its data_dir away, and start it again as a new server"
 )
 
 

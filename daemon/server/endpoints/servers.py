@@ -80,11 +80,19 @@ class ServerEndpoints:
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
     def former(self) -> list[ServerHealth]:
-        """Those that the autopilot or `remove-peer` has removed, and that the gossip still knows."""
+        """Those that the autopilot, `remove-peer` or a recovery has removed, and that the gossip still knows."""
         known = {member.id for member in self._log.members()}
         known.update(row.server_id for row in self._context.state.table("removed_nodes").values())
-        ours = (info for info in self._pool() if info.cluster_id == self._log.cluster_id)
-        return [health_of(info) for info in ours if info.record.id not in known]
+        found = []
+        for info in self._pool():
+            if info.record.id in known:
+                continue
+            if info.cluster_id == self._log.cluster_id:
+                found.append(health_of(info))
+            elif info.cluster_id:
+                # a recovery has given this cluster a new id; the server cannot return, even if it is running
+                found.append(replace(health_of(info), status=FAILED))
+        return found
 
     @handles(api.SERVER_HEALTH)
     async def health(self, request: api.Query, call: Call) -> api.HealthResponse:

@@ -80,6 +80,24 @@ def test_servers_find_each_other_through_one_of_them(cluster: Cluster) -> None:
     wait_for("its removal", lambda: cluster.voters() == {"server1", "server3"}, LONG_S, cluster.logs)
 
 
+def test_removing_the_servers_that_a_recovery_has_abandoned_ends_their_alerts(cluster: Cluster) -> None:
+    cluster.start()
+    wait_for("the cluster", lambda: cluster.voters() == set(cluster.servers), LONG_S, cluster.logs)
+    lost = ("server2", "server3")
+    for name in lost:
+        cluster.servers[name].kill()
+    wait_for("the recovery", lambda: cluster.run("operator", "recover", "-yes").returncode == 0, LONG_S)
+
+    def alerts() -> int:
+        return cluster.run("alerts").stdout.count("cluster/server/")
+
+    wait_for("their alerts", lambda: alerts() == 2, LONG_S, cluster.logs)
+    for name in lost:
+        done = cluster.run("cluster", "remove", "-yes", name)
+        assert "cluster key" in done.stdout, done.stderr
+    wait_for("the end of their alerts", lambda: alerts() == 0, LONG_S, cluster.logs)
+
+
 def test_servers_gossip_with_the_keys_of_a_changed_key_file(cluster: Cluster) -> None:
     cluster.start()
     wait_for("the cluster", lambda: cluster.voters() == set(cluster.servers), LONG_S, cluster.logs)
