@@ -357,7 +357,7 @@ class Status:
             return ""
         served = self._routes.served[route.host]
         uses_fallback = served.source != served.wanted and bool(served.problem)
-        if 0 < served.expires_ns < self._now_ns or (uses_fallback and "expired" in served.problem):
+        if 0 < served.expires_ns < self._now_ns or (uses_fallback and "has expired" in served.problem):
             return "has an expired certificate"
         if uses_fallback and served.source != ACME:
             return "lacks its own certificate, so clients reject it"
