@@ -179,7 +179,7 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
             ("backup", "backup_tried_ns", "operation", "directory", "copy_of", "superseded_by"),
             OPERATIONS_SINCE,
         )
-        | dict.fromkeys(("identity", "adoption", "is_unfilled", "mounted_at"), PAUSES_SINCE)
+        | dict.fromkeys(("identity", "adoption", "is_unfilled", "mounted_at", "moved_ns"), PAUSES_SINCE)
     )
 
     id: str
@@ -214,6 +214,8 @@ class DynamicVolume(Wire, frozen=True, kw_only=True):
     copy_of: str = ""
     #: for the earlier data: where the volume went.
     superseded_by: str = ""
+    #: if a move has left that data behind: the time of day until which it was in use.
+    moved_ns: int = 0
     #: see daemon/model/directories.py. `adoption` asks the node for a new one.
     identity: str = ""
     adoption: Adoption = Adoption.NONE

@@ -16,7 +16,7 @@ from daemon.cli import complete
 from daemon.cli.following.volume_follow import follow
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, pairs
+from daemon.cli.text import clean, iso, pairs
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
@@ -24,6 +24,7 @@ from daemon.model.volume import DELETING, DynamicVolume
 
 #: how long a new leader may wait for nodes before it marks them as down.
 _UNHEARD_S = 300.0
+_FORCED = "`encamp volume restore -force -job JOB`"
 
 _volume_argument = click.argument("volume", default="", shell_complete=complete.volumes)
 _job_option = option(
@@ -195,10 +196,13 @@ def _is_rehearsal(session: Session) -> bool:
     return writer is not None and writer.is_rehearsal
 
 
-def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
+def _summaries_with_copies(session: Session, namespace: str) -> list[VolumeSummary]:
     pages = session.pages(VOLUME_SUMMARIES, namespace=namespace, allow_stale=False)
-    found = (each for page in pages for each in page.summaries)
-    return [each for each in found if not each.volume.copy_of and each.volume.state != DELETING]
+    return [each for page in pages for each in page.summaries if each.volume.state != DELETING]
+
+
+def _summaries(session: Session, namespace: str) -> list[VolumeSummary]:
+    return [each for each in _summaries_with_copies(session, namespace) if not each.volume.copy_of]
 
 
 def _backed_up_volumes_of(session: Session, job: str) -> list[DynamicVolume]:
@@ -240,6 +244,12 @@ def _with_snapshot(session: Session, volumes: list[DynamicVolume], snapshot: str
     return [each for each in volumes if each.name in names] or volumes
 
 
+def _keys_of_set(session: Session, volume: DynamicVolume) -> set[tuple[str, str, str]]:
+    """The keys of a volume, and of those that are backed up together with it."""
+    others = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).backed_up_with
+    return {(volume.namespace, name, volume.node_id) for name in (volume.name, *others)}
+
+
 def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list[DynamicVolume]:
     """One volume of each set that is backed up together, preferably one with `stop_tasks`."""
     representatives = []
@@ -247,8 +257,7 @@ def _one_of_each_set(session: Session, volumes: Iterable[DynamicVolume]) -> list
     for volume in sorted(volumes, key=lambda each: not (each.backup and each.backup.stop_tasks)):
         if volume.key not in covered:
             representatives.append(volume)
-            others = session.call(VOLUME_GET, id=volume.id, namespace=volume.namespace).backed_up_with
-            covered.update((volume.namespace, name, volume.node_id) for name in others)
+            covered |= _keys_of_set(session, volume)
     return representatives
 
 
@@ -284,18 +293,39 @@ def _await_node_statuses(session: Session, namespace: str) -> None:
             time.sleep(1)
 
 
+def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary]) -> str:
+    """Why the backup of a lost volume may not be the best data that is left; or ""."""
+    if lost.is_shut_down:
+        return (
+            f"its node {clean(lost.node_name)} was drained or shut down, and may only be rebooting. If it will not "
+            f"return, use {_FORCED}"
+        )
+    copies = [each for each in summaries if each.volume.is_copy_of(lost.volume) and not each.is_lost]
+    newest = max(copies, key=lambda each: each.volume.moved_ns, default=None)
+    if newest is None or newest.volume.moved_ns <= lost.last_backup_ns:
+        return ""
+    why = (
+        f"a move has left the copy {newest.volume.id[:8]} on {clean(newest.node_name)}, with the data of "
+        f"{iso(newest.volume.moved_ns)}. `encamp help operations` shows how to use it"
+    )
+    if lost.last_backup_ns:
+        why += f". For the older backup of {iso(lost.last_backup_ns)}, use {_FORCED}"
+    return why
+
+
 def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
     _await_node_statuses(session, "*")
-    lost = [each for each in _summaries(session, "*") if each.is_lost]
+    summaries = _summaries_with_copies(session, "*")
+    lost = [each for each in summaries if each.is_lost and not each.volume.copy_of]
     if not lost:
         session.console.line("No volume is on a node that is down or gone.")
-    failures = [
-        f'volume "{each.volume.name}" was not restored, because its node {clean(each.node_name)} was drained or shut '
-        "down, and may only be rebooting. If it will not return, use `encamp volume restore -force -job JOB`"
-        for each in lost
-        if each.is_shut_down
-    ]
-    volumes = [each.volume for each in lost if not each.is_shut_down]
+    failures = []
+    withheld = set()
+    for each in lost:
+        if why := _why_not_restored(each, summaries):
+            failures.append(f'volume "{each.volume.name}" was not restored, because {why}')
+            withheld |= _keys_of_set(session, each.volume)
+    volumes = [each.volume for each in lost if each.volume.key not in withheld]
     if without := [each.name for each in volumes if not each.backup]:
         failures.append(
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "

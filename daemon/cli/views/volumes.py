@@ -91,6 +91,8 @@ def _data(found: VolumeResponse, now_ns: int) -> Iterator[tuple[str, str]]:
             f"it may have newer data than {volume.copy_of}; use `encamp volume export`, `accept` or `delete`",
         )
     yield "Replaced By", volume.superseded_by
+    if volume.moved_ns:
+        yield "In Use Until", iso(volume.moved_ns)
     yield "Earlier Data", ", ".join(found.superseded)
     if (policy := volume.backup) is not None:
         yield (

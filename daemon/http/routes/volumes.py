@@ -23,7 +23,15 @@ from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.volumes import wanted_volume
 from daemon.nomad_json.write import to_nomad
 
-_RESTORE_FIELDS = ("snapshot", "node_id", "force", "with_companions", "cluster", "skip_space_check")
+_RESTORE_FIELDS = (
+    "snapshot",
+    "node_id",
+    "force",
+    "with_companions",
+    "excluded",
+    "cluster",
+    "skip_space_check",
+)
 _MISSING = "volume not found"
 #: how long an answer waits for the volume's node. After that the volume is still pending or deleting.
 NODE_S = 30.0
@@ -122,8 +130,8 @@ async def delete(exchange: Exchange) -> dict[str, Any]:
 
 @route(api.VOLUME_RESTORE)
 async def restore(exchange: Exchange) -> dict[str, Any]:
-    """Begin a restore, with `Snapshot`, `NodeID`, `Force`, `WithCompanions`, `Cluster` and `SkipSpaceCheck`. The
-    volume's `Operation` shows the result."""
+    """Begin a restore, with `Snapshot`, `NodeID`, `Force`, `WithCompanions`, `Excluded`, `Cluster` and
+    `SkipSpaceCheck`. The volume's `Operation` shows the result."""
     body = {} if exchange.body is None else exchange.require_body()
     names = [wire_name(each) for each in _RESTORE_FIELDS]
     # with a misspelt field, the wrong snapshot would replace the data

@@ -91,6 +91,7 @@ class VolumeEndpoints:
             directory="",
             copy_of="",
             superseded_by="",
+            moved_ns=0,
             identity="",
             mounted_at=tuple(place[:1000] for place in request.volume.mounted_at[:MOUNTED_AT_MAX]),
             adoption=Adoption.NONE,

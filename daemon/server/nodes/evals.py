@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, JobType, Trigger
+from daemon.model.enums import ClientStatus, EvalStatus, JobType, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -29,9 +29,23 @@ def for_node(context: ServerContext, node: Node, *, held: bool = False) -> tuple
         job = state.job(alloc.namespace, alloc.job_id)
         if job is not None and job.key not in made:
             made[job.key] = context.evaluation(job, Trigger.NODE_UPDATE, node_id=node.id)
-    for evaluation in for_system_jobs(context, node) if not held else ():
-        made.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
+    if not held:
+        for evaluation in (*for_system_jobs(context, node), *_for_waiting_jobs(context, node)):
+            made.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
     return tuple(made.values())
+
+
+def _for_waiting_jobs(context: ServerContext, node: Node) -> Iterator[Evaluation]:
+    """For the jobs that wait for their data on a drained node. Their stored reasons name the node's former state."""
+    if not node.is_drained:
+        return
+    for row in context.state.table("bindings").values():
+        if not any(binding.node_id == node.id for binding in row.bindings):
+            continue
+        job = context.state.job(row.namespace, row.job_id)
+        evaluations = context.state.evals_by_job(row.namespace, row.job_id)
+        if job is not None and any(each.status == EvalStatus.BLOCKED for each in evaluations):
+            yield context.evaluation(job, Trigger.NODE_UPDATE, node_id=node.id)
 
 
 def for_return(context: ServerContext, node: Node, *, is_ready: bool) -> tuple[Evaluation, ...]:

@@ -245,6 +245,9 @@ def _switch(draft: Draft, records: list[DynamicVolume]) -> None:
             backup=None,
             operation=None,
         )
+        has_moved = copy.operation is not None and copy.operation.kind == MOVE
+        if has_moved and draft.tables.feature_level >= PAUSES_SINCE:
+            superseded = replace(superseded, moved_ns=draft.tables.calendar.day_ns(draft.time_ns))
         if old.is_unfilled and old.state == READY:
             superseded = replace(superseded, state=DELETING)
         for record in (current, superseded):

@@ -1,10 +1,10 @@
-"""`volume restore -lost` replaces no data of a machine that is only rebooting."""
+"""`volume restore -lost` replaces no data of a machine that is only rebooting, and overlooks no newer copy."""
 
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.volume import BackupPolicy, DynamicVolume
+from daemon.model.volume import RESTORE, BackupPolicy, DynamicVolume, VolumeOperation
 
 VOLUME = DynamicVolume(id="a" * 36, name="pg", node_id="n", backup=BackupPolicy(target="offsite"))
 LOST = api.VolumeSummary(volume=VOLUME, node_name="m1", is_lost=True)
@@ -28,3 +28,27 @@ def test_the_volume_of_a_rebooting_node_is_left_alone(agent, encamp, at_first, a
     result = encamp("volume", "restore", "-lost", "-force")
     assert result.code == 1 and why in result.err
     assert not agent.called(api.VOLUME_RESTORE)
+
+
+@pytest.mark.parametrize(
+    ("moved_ns", "is_copy_lost", "restores"), [(9, False, False), (9, True, True), (3, False, True)]
+)
+def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
+    agent, encamp, moved_ns, is_copy_lost, restores
+):
+    copy = replace(VOLUME, id="c" * 36, name="pg.replaced", copy_of="pg", node_id="o", moved_ns=moved_ns)
+    wal = replace(VOLUME, id="b" * 36, name="wal")
+    summaries = (
+        replace(LOST, last_backup_ns=5),
+        replace(LOST, volume=wal, last_backup_ns=5),
+        api.VolumeSummary(volume=copy, node_name="m2", is_lost=is_copy_lost),
+    )
+    agent.on(api.VOLUME_SUMMARIES, lambda request: api.VolumeSummariesResponse(summaries=summaries))
+    agent.on(api.REPOSITORY_LIST, lambda request: api.RepositoryListResponse())
+    restored = replace(VOLUME, operation=VolumeOperation(id="1", kind=RESTORE))
+    agent.on(api.VOLUME_GET, lambda request: api.VolumeResponse(volume=restored, backed_up_with=("wal",)))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=5))
+    agent.on(api.VOLUME_RESTORE, lambda request: api.Empty())
+    result = encamp("volume", "restore", "-lost", "-force", "-detach")
+    assert bool(agent.called(api.VOLUME_RESTORE)) == restores, result.err
+    assert ("the copy cccccccc on m2" in result.err) != restores

@@ -313,6 +313,49 @@ async def test_a_colocated_job_names_the_volumes_that_block_it(site, node, why):
     assert why in str(await site.kit.why("db"))
 
 
+async def test_a_job_says_that_the_drained_node_with_its_data_has_gone_down(site):
+    await site.volume()
+    await site.kit.run_and_settle(using("pg"))
+    await site.call(api.NODE_DRAIN, node_id=site.nodes["a"].id, drain_spec=api.DrainSpec(deadline_ns=-1))
+    await site.settle()
+    await site.settle()
+    await site.lose("a")
+    why = str(await site.kit.why("db"))
+    assert "the node is down" in why
+    assert "eligible" not in why.replace("nodes_class_ineligible", "")
+
+
+async def test_only_the_copy_that_a_move_leaves_has_a_date(site):
+    await site.volume(backup=NIGHTLY)
+    await site.call(api.VOLUME_BACKUP, id="pg")
+    await site.perform()
+    began_ns = site.kit.server.context.clock.wall_ns()
+    await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
+    await site.perform()
+    await site.call(api.VOLUME_RESTORE, id="pg")
+    await site.perform()
+    [dated] = (each for each in (await site.call(api.VOLUME_LIST)).volumes if each.moved_ns)
+    assert dated.node_id == site.nodes["a"].id
+    assert began_ns < dated.moved_ns < site.kit.server.context.clock.wall_ns()
+
+
+async def test_an_anonymous_volume_is_restored_where_its_project_goes(site):
+    await site.volume(backup=NIGHTLY)
+    await site.volume("db.store.anonymous", backup=NIGHTLY)
+    store = replace(using().task_groups[0], name="store", keep_anonymous_volumes=True)
+    job = using("pg")
+    await site.kit.run_and_settle(replace(job, colocate=True, task_groups=(*job.task_groups, store)))
+    for name in ("pg", "db.store.anonymous"):
+        await site.call(api.VOLUME_BACKUP, id=name)
+        await site.perform()
+    await site.lose("a")
+    for name in ("pg", "db.store.anonymous"):
+        await site.call(api.VOLUME_RESTORE, id=name, force=True)
+        await site.perform()
+    [node] = {node for _, node, status in site.volumes() if status == "ready"}
+    assert site.places() == [node, node]
+
+
 async def test_only_the_destination_of_a_move_may_read_the_volume(site):
     await site.volume()
     await site.call(api.VOLUME_MOVE, id="pg", node_id="b")
