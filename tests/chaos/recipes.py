@@ -23,7 +23,14 @@ _DIFFERENCES = {
     "uninstall": "uninstall -keep-program",
 }
 #: the commands that the page says to repeat.
-_REPEATED = ("encamp cluster status", "encamp node status", "encamp job status", "encamp exec")
+_REPEATED = (
+    "encamp cluster status",
+    "encamp node status",
+    "encamp job status",
+    "encamp exec",
+    "encamp operator rebalance",
+)
+_NOT_YET = "too few healthy instances"
 _JOIN_TOKEN = "encamp-token-..."
 _ID_OR_TIME = re.compile(r"\b[0-9a-f]{8}(-[0-9a-f-]{27})?\b|\d{4}-\d\d-\d\dT\S+")
 
@@ -89,6 +96,8 @@ class Reader:
         line = command.line.replace(_JOIN_TOKEN, self._join_token)
         line = re.sub("^encamp", str(self._cluster.command), line)
         output = machine.run("sh", "-c", f"{line} 2>&1", timeout_s=600)
+        if _NOT_YET in output:
+            raise Failure(f"`{command.line}` has left allocations out:\n{output}")
         for expected in command.output:
             if _comparable(expected) not in _comparable(output):
                 raise Failure(f"`{command.line}` did not print {expected!r}, but:\n{output}")
