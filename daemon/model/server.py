@@ -9,6 +9,10 @@ UNOPENED_ADDRESS = "127.0.0.1:4647"
 
 #: in the error of a server that has no leader for this reason.
 REMOVED = "this server was removed from its cluster"
+REJOIN_ADVICE = (
+    "to bring this machine back, run `encamp uninstall -purge -keep-program` and `encamp cluster join` on it; "
+    "if it was set up by hand, stop its agent, move its data_dir away, and start it again as a new server"
+)
 
 
 class ServerRecord(Wire, frozen=True, kw_only=True):

@@ -15,7 +15,7 @@ import logging
 from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
-from daemon.model.server import REMOVED
+from daemon.model.server import REJOIN_ADVICE, REMOVED
 from daemon.server.clock import Clock
 from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
@@ -26,10 +26,6 @@ log = logging.getLogger("encamp.cluster")
 POLL_S = 3.0
 #: the first check comes before the first election.
 _FIRST_CHECK_S = 0.2
-_ADVICE = (
-    "to bring this machine back, run `encamp uninstall -purge -keep-program` and `encamp cluster join` on it; "
-    "if it was set up by hand, stop its agent, move its data_dir away, and start it again as a new server"
-)
 
 
 class RemovalCheck:
@@ -72,7 +68,7 @@ class RemovalCheck:
         if has_leader and not self._log.is_leader:
             return ""
         if engine.core.is_removed and not has_leader:
-            return f"{REMOVED}: use another server; {_ADVICE}"
+            return f"{REMOVED}: use another server; {REJOIN_ADVICE}"
         cluster_id = self._log.cluster_id
         for server_id in self._ids_to_ask():
             if verdict := await self._ask_if_recovered(server_id, cluster_id):
@@ -103,6 +99,6 @@ class RemovalCheck:
             return ""
         return (
             f"server {server.name or server_id} was recovered as cluster {answer.cluster_id}, without "
-            f"this server and its cluster {cluster_id}: {_ADVICE}. If that recovery was a mistake, stop that "
+            f"this server and its cluster {cluster_id}: {REJOIN_ADVICE}. If that recovery was a mistake, stop that "
             "server, and restart this one"
         )

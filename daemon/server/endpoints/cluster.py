@@ -10,6 +10,7 @@ from daemon.consensus.log import Log
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.consensus.raft.messages import InstallSnapshot, decode_message
 from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.server import REJOIN_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.cluster.bootstrap import Bootstrap
 from daemon.server.context import ServerContext
@@ -59,8 +60,7 @@ class ClusterEndpoints:
         is_member = server.id in self._log.core.config.ids
         if not is_member and not request.is_new:
             raise PermissionDenied(
-                f"server {server.id} ({server.name}) was removed from this cluster: to bring the machine back, "
-                "stop its agent, move its data_dir away, and start it again; it joins as a new server then"
+                f"server {server.id} ({server.name}) was removed from this cluster: {REJOIN_ADVICE}"
             )
         if not server.says_same(state.server(server.id)):
             await self._context.propose(ServerUpsert(time_ns=self._context.clock.now_ns(), server=server))
