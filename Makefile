@@ -16,7 +16,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench docs browser interop-tools pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -142,7 +142,13 @@ mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests mis
 	@test -x $(BIN)/cosmic-ray || $(INSTALL) -e '.[mutate]'
 	@contrib/dev/mutate "$(FILE)" $(TESTS)
 
-bench: $(VENV)/.dev $(if $(filter web,$(or $(NAME),web)),browser)  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
+# each interpreter gets an environment of its own, and a Caddy or restic beside it comes first
+bench:  ## measure, with the installer's Python or PYTHON=path: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
+	@python=$$($(if $(filter file,$(origin PYTHON)),$(PYTHON) -m contrib.release.runtime "$(CACHE)/runtime",command -v $(PYTHON))) \
+		&& id=$$({ echo "$$python"; "$$python" -VV; } | cksum | cut -d' ' -f1) \
+		&& PATH="$${python%/*}:$$PATH" $(MAKE) --no-print-directory measure PYTHON="$$python" VENV="build/bench-$$id"
+
+measure: $(VENV)/.test $(if $(filter web,$(or $(NAME),web)),browser)
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
 
 docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables

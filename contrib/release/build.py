@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import platform
 import shutil
 import subprocess
@@ -16,17 +15,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+from contrib.release.runtime import BUNDLED, GLIBC, install
 from encamp import __version__
 from tests.support.wheels import copy_checkout
 
-#: conda-forge's packages in the file, and the programs that are kept of each.
-BUNDLED = {
-    "python=3.13": ("python", "python3", "python3.13"),
-    "pip": (),
-    "restic": ("restic",),
-    # later versions may limit headers and stalled transfers, and drop `root_ca_pool`
-    "caddy=2.11": ("caddy",),
-}
 #: dependencies of Python that only compilers, windows and its interactive prompt need; and GCC's runtime, which
 #: every distribution has.
 LEFT_OUT = ("ld_impl", "tk", "readline", "ncurses", "libpython", "libgcc", "libgomp", "_openmp_mutex")
@@ -38,14 +30,12 @@ _UNUSED = (
     # these contain the path of this build
     *("lib/python*/site-packages/bin", "lib/python*/site-packages/*.dist-info/direct_url.json"),
 )
-#: the oldest supported glibc is 2.28, that of RHEL 8 and Debian 10.
-GLIBC = 28
 MACHINE = platform.machine()
 _PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
 
 
-def _run(*words: str | Path, **environment: str) -> None:
-    done = subprocess.run(words, env=os.environ | environment, capture_output=True, text=True, timeout=1800)
+def _run(*words: str | Path) -> None:
+    done = subprocess.run(words, capture_output=True, text=True, timeout=1800)
     if done.returncode:
         raise SystemExit(f"`{' '.join(map(str, words))}` failed:\n{done.stdout}{done.stderr}")
 
@@ -69,12 +59,9 @@ def build_wheel(work: Path) -> Path:
 
 def build_tree(wheel: Path, cache: Path, work: Path) -> Path:
     """All that the file contains, as a directory in `work`."""
-    if not shutil.which("micromamba"):
-        raise SystemExit("micromamba is missing; install it (https://mamba.readthedocs.io) and try again")
     conda, tree = work / "conda", work / "tree"
     # solved again for each build, so that a release has the latest security fixes
-    create = ("micromamba", "create", "-y", "-p", str(conda), "--override-channels", "-c", "conda-forge")
-    _run(*create, *BUNDLED, CONDA_OVERRIDE_GLIBC=f"2.{GLIBC}")
+    install(conda)
     _copy_environment(conda, tree)
     site = next(tree.glob("lib/python3.??/site-packages"))
     pip, wanted = (conda / "bin/python", "-I", *_PIP), (f"{wheel}[nvidia]", "--find-links", cache / "wheels")

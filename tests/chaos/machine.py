@@ -174,6 +174,16 @@ class Machine:
         inside = ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
         return run(*words, prefix=inside, timeout_s=timeout_s)
 
+    @property
+    def pid(self) -> int:
+        """A process in its network namespace."""
+        assert self._process is not None
+        return self._process.pid
+
+    def cpu_s(self) -> float:
+        """The CPU time that it has used since its boot."""
+        return self._cgroup.cpu_s()
+
     def set_private_address(self, address: str) -> None:
         """Until the next boot."""
         self.run("ip", "-4", "address", "flush", "dev", "lan")

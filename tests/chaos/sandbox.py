@@ -52,6 +52,15 @@ class Cgroup:
             if (directory / file).exists():
                 (directory / file).write_text(value)
 
+    def cpu_s(self) -> float:
+        """The CPU time of its processes, including those that have ended."""
+        for directory in self.directories:
+            if (directory / "cpuacct.usage").exists():
+                return int((directory / "cpuacct.usage").read_text()) / 1e9
+        [unified] = self.directories
+        counters = dict(line.split() for line in (unified / "cpu.stat").read_text().splitlines())
+        return int(counters["usage_usec"]) / 1e6
+
     def remove(self) -> None:
         """Waits for the processes that are still exiting."""
         wait_until(self._remove_empty, 30)

@@ -10,6 +10,7 @@ from tests.meta.bench.report import Figure, machine, show, write
 
 WORKLOADS = (
     "start",
+    "everyday",
     "beside",
     "groups",
     "node",

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 import threading
 import time
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -20,6 +18,7 @@ import psutil
 from contrib.cluster.local import end_relatives, relatives
 from plugins import syscalls
 from tests.meta.bench.http_api import NOMAD, NOMAD_KEEPS_LOCAL
+from tests.meta.bench.memory import resident_mb
 from tests.support.harness import wait_for
 from tests.support.own_network import own_network
 
@@ -157,14 +156,8 @@ class Running:
         return found
 
     def memory_mb(self) -> float:
-        """The resident memory of the agent and its helper processes, with each page counted once.
-
-        PSS would give a part of the mapped files to the benchmark itself, and to the other agents.
-        """
-        files = Counter()
-        for maps in self._of_each(psutil.Process.memory_maps):
-            files |= Counter({each.path: each.rss - each.anonymous for each in maps})
-        return (sum(self._of_each(_anonymous_bytes)) + files.total()) / 2**20
+        """The resident memory of the agent and its helper processes."""
+        return resident_mb(self._of_each(lambda process: process))
 
     def descriptors(self) -> int:
         return sum(self._of_each(psutil.Process.num_fds))
@@ -186,12 +179,6 @@ class Running:
     def _end_rest(self) -> bool:
         end_relatives(self.directory)
         return not relatives(self.directory)
-
-
-def _anonymous_bytes(process: psutil.Process) -> int:
-    """Its share: a forked process has pages in common with its parent."""
-    found = re.search(r"Pss_Anon: +(\d+)", Path(f"/proc/{process.pid}/smaps_rollup").read_text())
-    return int(found[1]) * 1024 if found else 0
 
 
 class _VaultVersion(BaseHTTPRequestHandler):

@@ -22,7 +22,8 @@ from tests.support.own_network import own_network
 
 JOBS, CLIENTS, WAITING = 10_000, 16, 10_000
 _CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "encamp")
-NOMAD = Path(os.environ.get("ENCAMP_TEST_CACHE") or _CACHE, "interop/bin/nomad")
+CACHE = Path(os.environ.get("ENCAMP_TEST_CACHE") or _CACHE)
+NOMAD = CACHE / "interop/bin/nomad"
 BOTH = """
 server {
   enabled          = true

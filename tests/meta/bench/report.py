@@ -6,8 +6,11 @@ import json
 import os
 import platform
 import subprocess
+import sys
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+
+from contrib.release.runtime import STAMP
 
 
 @dataclass
@@ -33,7 +36,8 @@ def machine() -> str:
         if line.startswith("model name"):
             model = line.partition(":")[2].strip()
             break
-    return f"{os.cpu_count()} cores, {model}, CPython {platform.python_version()}"
+    origin = "the installer's" if Path(sys.base_prefix, STAMP).exists() else "not the installer's"
+    return f"{os.cpu_count()} cores, {model}, CPython {platform.python_version()} ({origin})"
 
 
 def commit() -> str:

@@ -1,0 +1,111 @@
+"""Gives each product three new machines in turn. `--products` and `--work` select a part, for profiling."""
+
+import argparse
+import json
+import shutil
+import statistics
+import subprocess
+import sys
+from collections import defaultdict
+from contextlib import contextmanager
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+
+from tests import ROOT
+from tests.chaos import installation, network
+from tests.chaos.machine import Machine
+from tests.chaos.programs import at_once, run
+from tests.chaos.sandbox import WORK, sandboxed
+from tests.meta.bench.everyday.products import FILES, PEERS, PRODUCTS, SHARE, Encamp
+from tests.meta.bench.everyday.work import WORKLOADS
+from tests.meta.bench.report import Figure
+from tests.support.images import busybox_tar
+
+_PACKAGES = "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--repeats", type=int, default=1)
+    parser.add_argument("--products", nargs="+", choices=list(PRODUCTS), default=list(PRODUCTS))
+    parser.add_argument("--work", nargs="+", choices=list(WORKLOADS), default=list(WORKLOADS))
+    parser.add_argument("--out", type=_absolute, help="write the figures to this file")
+    parser.add_argument("--journals", type=_absolute, help="write the machines' logs into this directory")
+    options = parser.parse_args()
+    sys.stdout.reconfigure(line_buffering=True)
+    subprocess.run([ROOT / "contrib/dev/prepare-machine", *_PACKAGES.split()], check=True)
+    if not (PEERS / "bin/nomad").exists():
+        create = (
+            "micromamba",
+            "create",
+            "-qy",
+            "--prefix",
+            PEERS,
+            "--override-channels",
+            "-c",
+            "conda-forge",
+        )
+        run(*create, "nomad=1", "docker-compose", timeout_s=1200)
+    installed = installation.find(str(Encamp.program), PEERS)
+    installed.directories.append(PEERS)
+    return sandboxed(partial(_measure_all, options, installed))
+
+
+def _absolute(text):
+    return Path(text).absolute()
+
+
+def _measure_all(options, installed, cgroup):
+    network.create_switches_and_resolver()
+    shutil.copytree(FILES, SHARE)
+    (SHARE / "image.tar").write_bytes(busybox_tar())
+    run("tar", "-rf", SHARE / "image.tar", "-C", FILES, "serve.sh")
+    samples = defaultdict(lambda: defaultdict(list))
+    for name in options.products:
+        with _machines(name, installed, cgroup, options.journals) as machines:
+            product = PRODUCTS[name](machines)
+            product.set_up()
+            for work in (work for work in options.work if work in product.workloads):
+                for row, value in WORKLOADS[work](product, options.repeats):
+                    print(f"    {name}: {row.name}: {value:.2f} {row.unit}")
+                    samples[row][name].append(value)
+    if options.out:
+        options.out.write_text(json.dumps([asdict(figure) for figure in _figures(samples)]))
+    return 0
+
+
+@contextmanager
+def _machines(name, installed, cgroup, journals):
+    machines = [Machine(number, WORK, cgroup, installed) for number in network.MACHINES]
+    try:
+        at_once(_prepare, machines)
+        yield machines
+    finally:
+        if journals:
+            for machine in machines:
+                (journals / f"{name}-{machine.name}.log").write_text(machine.journal())
+        at_once(Machine.remove, machines)
+
+
+def _prepare(machine):
+    # otherwise Swarm would ask a registry for the image before each start
+    (machine.root_disk.place / "etc/default/docker").write_text("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1\n")
+    machine.boot()
+    machine.run("systemctl", "start", "docker")
+    machine.run("docker", "import", "--change", 'CMD ["/serve.sh"]', "image.tar", "web:1")
+
+
+def _figures(samples):
+    for row, by_product in samples.items():
+        ours = by_product.pop("encamp")
+        median = statistics.median(ours)
+        figure = Figure(row.name, median, row.unit, "lower", row.method, repeats=ours)
+        for peer, values in by_product.items():
+            figure.phases[peer] = statistics.median(values)
+            figure.phases[f"encamp / {peer}"] = median / statistics.median(values)
+        yield figure
+
+
+if __name__ == "__main__":
+    sys.exit(main())
