@@ -22,7 +22,9 @@ from tests.meta.bench.everyday.work import WORKLOADS
 from tests.meta.bench.report import Figure
 from tests.support.images import busybox_tar
 
-_PACKAGES = "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
+_PACKAGES = (
+    "systemd dbus docker.io runc busybox-static iproute2 iptables nftables mount e2fsprogs dnsmasq-base"
+)
 
 
 def main():
@@ -62,12 +64,12 @@ def _measure_all(options, installed, cgroup):
     (SHARE / "image.tar").write_bytes(busybox_tar())
     run("tar", "-rf", SHARE / "image.tar", "-C", FILES, "serve.sh")
     samples = defaultdict(lambda: defaultdict(list))
-    for name in options.products:
+    for name in options.products * options.repeats:
         with _machines(name, installed, cgroup, options.journals) as machines:
             product = PRODUCTS[name](machines)
             product.set_up()
-            for work in (work for work in options.work if work in product.workloads):
-                for row, value in WORKLOADS[work](product, options.repeats):
+            for work in (work for work in WORKLOADS if work in options.work and work in product.workloads):
+                for row, value in WORKLOADS[work](product):
                     print(f"    {name}: {row.name}: {value:.2f} {row.unit}")
                     samples[row][name].append(value)
     if options.out:

@@ -18,6 +18,8 @@ from tests.meta.bench.http_api import CACHE
 FILES = Path(__file__).with_name("files")
 SHARE = WORK / "share"
 PEERS = CACHE / "everyday"
+#: a `port` of a job file publishes both, and each takes the engine some time.
+_PROTOCOLS = ("tcp", "udp")
 
 
 class Service(NamedTuple):
@@ -34,7 +36,7 @@ def _fill_in(name, **values):
 
 
 class _Product:
-    workloads = ("start", "update", "power_loss", "boot")
+    workloads = ("start", "update", "failures")
 
     def __init__(self, machines):
         self.machines = machines
@@ -87,8 +89,8 @@ class Encamp(_WithJobFiles):
         at_once(lambda machine: self.command(f"cluster join {token}", machine), others)
         self.wait_until_whole()
 
-    def deploy_project(self, version):
-        _fill_in("compose.yaml", version=version)
+    def deploy_project(self, version, check_s):
+        _fill_in("compose.yaml", version=version, check_s=check_s)
         self.command("job run compose.yaml")
 
     def remove_project(self):
@@ -128,10 +130,11 @@ class Swarm(_Product):
             return
         options = (
             f"--quiet --no-resolve-image --name web --replicas {service.count} --env {variable} "
-            "--publish mode=host,target=8080 --limit-memory 32M --update-parallelism 2 --update-delay 1s "
+            "--limit-memory 32M --update-parallelism 2 --update-delay 1s "
             f"--health-interval {service.check_s}s --health-timeout 5s"
         ).split()
         options += ["--health-cmd", "wget -qO /dev/null 127.0.0.1:8080"]
+        options += [f"--publish=mode=host,target=8080,protocol={protocol}" for protocol in _PROTOCOLS]
         if service.machine:
             options += ["--constraint", f"node.hostname=={service.machine}"]
         self.machines[0].run("docker", "service", "create", *options, "web:1", timeout_s=420)
@@ -168,12 +171,16 @@ class Docker(_Product):
         return self.machines[0]
 
     def deploy(self, service):
+        exposed = [(8080, protocol) for protocol in _PROTOCOLS]
+
         def start(port):
-            published = {8080: (self.follower().private_address, port)}
+            published = {
+                f"8080/{protocol}": (self.follower().private_address, port) for protocol in _PROTOCOLS
+            }
             limits = engine.create_host_config(port_bindings=published, mem_limit="32m")
             variables = {"VERSION": service.version}
             engine.start(
-                engine.create_container("web:1", environment=variables, ports=[8080], host_config=limits)
+                engine.create_container("web:1", environment=variables, ports=exposed, host_config=limits)
             )
 
         with closing(docker.APIClient(self._url)) as engine, ThreadPoolExecutor(THREADS) as pool:
@@ -182,8 +189,8 @@ class Docker(_Product):
     def remove(self):
         self.follower().run("sh", "-c", "docker rm --force $(docker ps --quiet)")
 
-    def deploy_project(self, version):
-        _fill_in("compose.yaml", version=version)
+    def deploy_project(self, version, check_s):
+        _fill_in("compose.yaml", version=version, check_s=check_s)
         self.command("up --wait")
 
     def remove_project(self):

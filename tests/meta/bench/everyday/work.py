@@ -1,6 +1,5 @@
-"""What is measured. Each workload yields rows with their values, and leaves no container behind."""
+"""What is measured. Each workload yields rows with their values."""
 
-import itertools
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -27,10 +26,8 @@ _POWER_LOSS = Row("a machine loses power", "s", "a follower, until 6 instances r
 _BOOT = Row("all machines boot", "s", "after a power cut, until the first instance responds")
 _PROJECT_PORTS = range(8001, 8007)
 #: until deployments have ended, and processes that are no longer needed have exited.
-_SETTLE_S = 35
-_IDLE_S = 30
-
-_versions = itertools.count(1)
+_SETTLE_S = 30
+_IDLE_S = 20
 
 
 def _timed(command, wait):
@@ -67,71 +64,57 @@ def _remove(product):
     _wait_until_empty(product)
 
 
-def start(product, repeats):
+def start(product):
     machine = product.follower()
-    for repeat in range(repeats):
-        service = Service(next(_versions), count=50, check_s=10, machine=machine.name)
-        yield _START, _deploy(product, service)
-        if repeat == 0:
-            pause(_SETTLE_S)
-            before_s = machine.cpu_s()
-            pause(_IDLE_S)
-            yield _IDLE_CPU, 100 * (machine.cpu_s() - before_s) / _IDLE_S
-            yield _MEMORY, resident_mb(machine.processes())
-        _remove(product)
-
-
-def update(product, repeats):
-    _deploy(product, Service(next(_versions), count=10))
-    for _ in range(repeats):
-        yield _UPDATE, _deploy(product, Service(next(_versions), count=10))
+    yield _START, _deploy(product, Service(version=1, count=50, check_s=10, machine=machine.name))
+    pause(_SETTLE_S)
+    before_s = machine.cpu_s()
+    pause(_IDLE_S)
+    yield _IDLE_CPU, 100 * (machine.cpu_s() - before_s) / _IDLE_S
+    yield _MEMORY, resident_mb(machine.processes())
     _remove(product)
 
 
-def compose(product, repeats):
-    for _ in range(repeats):
-        for verb in ("start", "update"):
-            version = next(_versions)
+def compose(product):
+    for check_s in (1, 10):
+        for version, verb in enumerate(("start", "update")):
             wait = partial(wait_for_instances, product.machines, version, len(_PROJECT_PORTS), _PROJECT_PORTS)
-            responding_s, command_s = _timed(partial(product.deploy_project, version), wait)
-            yield Row(f"{verb} a Compose project", "s", "until its six services respond"), responding_s
-            yield Row(f"{verb} it, whole command", "s", "until the command reports success"), command_s
+            responding_s, command_s = _timed(partial(product.deploy_project, version, check_s), wait)
+            name = f"{verb} a Compose project with checks every {check_s} s"
+            yield Row(name, "s", "until its six services respond"), responding_s
+            yield Row(f"{name}, whole command", "s", "until the command reports success"), command_s
         product.remove_project()
         _wait_until_empty(product)
 
 
-def _deploy_everywhere(product):
-    service = Service(next(_versions), count=6)
+def update(product):
+    _deploy(product, Service(version=2, count=10))
+    yield _UPDATE, _deploy(product, Service(version=3, count=10))
+    _remove(product)
+
+
+def failures(product):
+    """This comes last, because it leaves the cluster as it is."""
+    service = Service(version=4, count=6)
     _deploy(product, service)
     assert all(machine.processes("serve.sh") for machine in product.machines), "a machine has no instance"
     at_once(Machine.sync, product.machines)
-    return service
+
+    victim = product.follower()
+    others = [machine for machine in product.machines if machine is not victim]
+    responding_s, _ = _timed(
+        victim.lose_power, partial(wait_for_instances, others, service.version, service.count)
+    )
+    yield _POWER_LOSS, responding_s
+    victim.boot()
+    product.wait_until_whole()
+
+    at_once(Machine.sync, product.machines)
+    at_once(Machine.lose_power, product.machines)
+    began_s = time.monotonic()
+    at_once(Machine.boot, product.machines)
+    wait_for_instances(product.machines, service.version, 1)
+    yield _BOOT, time.monotonic() - began_s
 
 
-def power_loss(product, repeats):
-    for _ in range(repeats):
-        service = _deploy_everywhere(product)
-        victim = product.follower()
-        others = [machine for machine in product.machines if machine is not victim]
-        wait = partial(wait_for_instances, others, service.version, service.count)
-        responding_s, _ = _timed(victim.lose_power, wait)
-        yield _POWER_LOSS, responding_s
-        victim.boot()
-        product.wait_until_whole()
-        _remove(product)
-
-
-def boot(product, repeats):
-    for _ in range(repeats):
-        service = _deploy_everywhere(product)
-        at_once(Machine.lose_power, product.machines)
-        began_s = time.monotonic()
-        at_once(Machine.boot, product.machines)
-        wait_for_instances(product.machines, service.version, 1)
-        yield _BOOT, time.monotonic() - began_s
-        wait_for_instances(product.machines, service.version, service.count)
-        product.wait_until_whole()
-        _remove(product)
-
-
-WORKLOADS = {work.__name__: work for work in (start, update, compose, power_loss, boot)}
+WORKLOADS = {work.__name__: work for work in (start, compose, update, failures)}

@@ -7,7 +7,7 @@ x-service: &service
     VERSION: "$version"
   healthcheck:
     test: [CMD, wget, -qO, /dev/null, "127.0.0.1:8080"]
-    interval: 1s
+    interval: ${check_s}s
     timeout: 5s
 
 services:
