@@ -86,15 +86,16 @@ class Engine:
                 str(error.explanation or error).strip(), status=status, recoverable=status >= 500
             ) from error
         except requests.exceptions.Timeout as error:
-            raise EngineDown(
-                f"the Docker engine at {self.address.url} did not respond within {self.call_timeout_s} s"
-            ) from error
+            raise self._too_slow(self.call_timeout_s) from error
         except (requests.exceptions.RequestException, docker.errors.DockerException, OSError) as error:
             self._forget()
             raise EngineDown(unreachable(self.address)) from error
         finally:
             if client is not None and client is not self._client:
                 client.close()  # another thread has dropped or closed it meanwhile
+
+    def _too_slow(self, timeout_s: float) -> EngineDown:
+        return EngineDown(f"the Docker engine at {self.address.url} did not respond within {timeout_s:g} s")
 
     def _check_listening(self) -> None:
         """Test the connection before the SDK does, because the SDK leaks a socket when a connection is refused."""
@@ -181,9 +182,7 @@ class Engine:
                     async for found in stream.json_lines():
                         return found
         except TimeoutError as error:
-            raise EngineDown(
-                f"the Docker engine at {self.address.url} did not respond within {timeout_s:g} s"
-            ) from error
+            raise self._too_slow(timeout_s) from error
         return {}
 
     async def follows_rotation(self) -> bool:
@@ -202,9 +201,21 @@ class Engine:
         return self._info
 
     async def inspect(self, container: str) -> dict[str, Any]:
-        """Everything the engine knows of a container. Raises EngineError 404."""
-        found: dict[str, Any] = await self.call(lambda client: client.inspect_container(container))
-        return found
+        """Everything the engine knows of a container. Raises EngineDown, or EngineError 404.
+
+        It takes no thread. Otherwise a container that runs would not be reported until all queued starts were over.
+        """
+        try:
+            async with (
+                asyncio.timeout(self.call_timeout_s),
+                self.stream("GET", f"/containers/{container}/json", answer_timeout_s=None) as stream,
+            ):
+                return await stream.json()
+        except TimeoutError as error:
+            raise self._too_slow(self.call_timeout_s) from error
+        except EngineDown:
+            self._forget()
+            raise
 
     async def wait_stopped(self, container: str) -> None:
         """Wait until the container does not run. Raises EngineDown when the engine stops meanwhile."""

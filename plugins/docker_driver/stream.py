@@ -30,6 +30,7 @@ MAX_HEAD_BYTES: Final = 65_536
 MAX_ERROR_BYTES: Final = 65_536
 READ_BYTES: Final = 65_536
 MAX_LINE_BYTES: Final = 2**20
+MAX_OBJECT_BYTES: Final = 64 * 2**20
 #: how long the body of an error may take after its header.
 REASON_TIMEOUT_S: Final = 5.0
 _LENGTH: Final = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
@@ -111,6 +112,10 @@ class EngineStream:
             parts.append(chunk)
             size += len(chunk)
         return b"".join(parts)[:limit]
+
+    async def json(self) -> dict[str, Any]:
+        """The body as one JSON object. Raises EngineDown if it is cut off."""
+        return _object(await self.read_all(MAX_OBJECT_BYTES))
 
     async def json_lines(self) -> AsyncIterator[dict[str, Any]]:
         """The JSON objects of a stream with one object in each line."""
