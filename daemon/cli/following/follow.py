@@ -32,12 +32,16 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.deployment import Deployment
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
 
 A = TypeVar("A")
 POLL_S = 1.0
 PAUSE_S = 0.1
+#: while many allocations start, each list is long and soon outdated, and costs CPU time that their start may need.
+_PAUSE_PER_PENDING_S = 0.02
 PATIENCE_S = 30.0
 #: if an evaluation takes longer than this, no server works on it, which is a fault of the servers.
 EVAL_LIMIT_S = 300.0
@@ -104,8 +108,10 @@ class Follower:
     def changed(self, method: Operation[Any, A], **fields: Any) -> A:
         """Read what has changed: waits for an index newer than the last one, for `POLL_S` at most."""
         since = time.monotonic() - self._fetched_s
-        if since < PAUSE_S:
-            time.sleep(PAUSE_S - since)
+        pending = sum(alloc.client_status == ClientStatus.PENDING for alloc in self.allocs)
+        pause_s = max(PAUSE_S, min(pending * _PAUSE_PER_PENDING_S, POLL_S / 2))
+        if since < pause_s:
+            time.sleep(pause_s - since)
         answer = self.fetch(
             method, min_query_index=self._index, max_query_time_ns=int(POLL_S * NS_PER_S), **fields
         )
@@ -232,10 +238,19 @@ class Follower:
                 and row.active
             ):
                 # the version is not known to be good before the deployment has ended.
+                self._await_change_of(row)
                 return None
             return ended or verdict
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "healthy", limit_s)
+
+    def _await_change_of(self, deployment: Deployment) -> None:
+        """Wait for the deployment instead of the allocations, which do not change when it ends."""
+        self._index = deployment.modify_index
+        with suppress(NotFound):
+            self.changed(DEPLOYMENT_GET, id=deployment.id)
+        self._index = 0
+        self._fetched_s = 0.0
 
     def _poll(self, checks: CheckWatch) -> list[Line]:
         """Ask nodes for the results of checks. The verdict does not depend on them, so a node may fail to answer."""

@@ -207,8 +207,8 @@ class Networks:
             self._mark(new, is_complete=False)
             links.connect(self.bridge, new)
             self._show()
-            static = [port.value for each in new for port in wanted[each.alloc_id] if port.static]
-            programs.forget_flows(self.bridge, static)
+            static = [port for each in new for port in wanted[each.alloc_id] if port.static]
+            programs.forget_flows(self.bridge, [port.value for port in static if port.protocol != "tcp"])
             self._mark(new, is_complete=True)
         return [
             AllocNetwork(

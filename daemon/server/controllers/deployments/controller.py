@@ -5,7 +5,8 @@ RESYNC_S in any case. So a missed change costs only time. A new leader needs not
 state says whether allocations have become healthy since the job's last evaluation for that reason.
 
 The evaluations of one check share one log entry, and so do its replacements. An evaluation for newly healthy
-allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S.
+allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S. The one
+that ends the deployment does not wait.
 """
 
 from __future__ import annotations
@@ -102,7 +103,7 @@ class DeploymentController(Controller):
                 self._forget(after.id)
                 continue
             if before is not None and _healthy_count(after) > _healthy_count(before):
-                self._note_progress(after.id, self._context.state.index)
+                self._note_progress(after.id, self._context.state.index, is_last=_are_all_healthy(after))
             self._watch_deadline(after)
             if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
                 self._check_soon(after.id)
@@ -194,10 +195,15 @@ class DeploymentController(Controller):
             return row
         return with_successors_deadlines(row, stable, job)
 
-    def _note_progress(self, deployment_id: str, index: int) -> None:
-        """Schedule an evaluation for newly healthy allocations. One that is scheduled keeps its time."""
+    def _note_progress(self, deployment_id: str, index: int, *, is_last: bool = False) -> None:
+        """Schedule an evaluation for newly healthy allocations. One that is scheduled is not postponed.
+
+        `is_last`: no others can follow, so there is nothing to wait for.
+        """
         now = self._context.clock.mono_s()
-        if deployment_id in self._progress:
+        if is_last:
+            due_s = now
+        elif deployment_id in self._progress:
             due_s = self._progress[deployment_id].due_s
         else:
             last = self._evaluated_at.get(deployment_id, now - EVAL_GAP_S)
@@ -366,3 +372,7 @@ class DeploymentController(Controller):
 
 def _healthy_count(row: Deployment) -> int:
     return sum(group.healthy_allocs for group in row.task_groups.values())
+
+
+def _are_all_healthy(row: Deployment) -> bool:
+    return all(group.healthy_allocs >= group.desired_total for group in row.task_groups.values())
