@@ -109,6 +109,24 @@ def test_run_follows_until_healthy(agent: ScriptedAgent, encamp: Encamp, job_fil
     assert not request.enforce_index
 
 
+def test_run_waits_for_the_deployment_once_all_allocations_are_healthy(agent, encamp, job_file):
+    serve_run(agent, allocs=[running(healthy=True)])
+    groups = {"front": GroupDeployment(desired_total=1, healthy_allocs=1, placed_allocs=1)}
+    active = msgspec.structs.replace(ROLLOUT, job_version=0, task_groups=groups, modify_index=20)
+    ended = msgspec.structs.replace(active, status="successful")
+
+    def deployments(_):
+        return api.DeploymentListResponse(
+            deployments=(ended if agent.called(api.DEPLOYMENT_GET) else active,)
+        )
+
+    agent.on(api.JOB_DEPLOYMENTS, deployments)
+    agent.on(api.DEPLOYMENT_GET, api.DeploymentResponse(deployment=ended, index=21))
+    assert encamp("job", "run", "-timeout", "5s", str(job_file)).code == 0
+    assert [request.min_query_index for request in agent.called(api.DEPLOYMENT_GET)] == [20]
+    assert agent.called(api.ALLOC_LIST)[-1].min_query_index == 0
+
+
 def test_run_exits_1_when_an_allocation_fails(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
     serve_run(agent, allocs=[failed()])
     result = encamp("run", str(job_file))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 import pytest
@@ -98,6 +99,17 @@ async def test_many_that_become_healthy_together_are_one_evaluation(kit):
     await reached(kit, DeploymentStatus.SUCCESSFUL, 0)
     asked = [each.triggered_by for each in kit.server.context.state.evals_by_job("default", "web")]
     assert asked.count(Trigger.DEPLOYMENT_WATCHER) <= 2
+
+
+async def test_a_deployment_ends_at_once_when_its_last_allocation_is_healthy(kit):
+    node = await kit.node()
+    await kit.run_and_settle(web(count=2))
+    first, last = kit.live("web")
+    await kit.report(node, first, ClientStatus.RUNNING, healthy=True)
+    await asyncio.sleep(0.3)
+    await kit.report(node, last, ClientStatus.RUNNING, healthy=True)
+    await asyncio.sleep(0.1)
+    assert latest(kit).status == DeploymentStatus.SUCCESSFUL
 
 
 async def test_an_unhealthy_update_fails_at_once_and_the_job_goes_back(kit):
@@ -305,11 +317,11 @@ async def test_a_new_leader_evaluates_only_what_the_old_one_has_missed(kit, monk
     await kit.until("its evaluation", evaluations)
     successor = DeploymentController(kit.server.context)
     with monkeypatch.context() as patch:
-        patch.setattr(DeploymentController, "_note_progress", lambda *_: None)
+        patch.setattr(DeploymentController, "_note_progress", lambda *_, **__: None)
         patch.setattr(DeploymentController, "_check_soon", lambda *_: None)
         if missed:
             await kit.report(node, second, missed, healthy=True)
-    monkeypatch.setattr(successor, "_note_progress", lambda *_: seen.append("progress"))
+    monkeypatch.setattr(successor, "_note_progress", lambda *_, **__: seen.append("progress"))
     successor.reset()
     await successor.reconcile()
     assert bool(seen) == bool(missed)
