@@ -9,7 +9,6 @@ from collections.abc import Callable
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.ingress.error_rates import QUICK_US
-from daemon.ingress.probe import status_of
 from daemon.ingress.suspicion import Suspicion, Symptom
 from daemon.ingress.table import Report, Table
 from daemon.model.ingress import ErrorRate, Frontend, Requests
@@ -84,6 +83,8 @@ class RouteProbes:
         return sorted(frontends, key=lambda frontend: due_s[frontend.route.id])
 
     async def _probe(self, frontend: Frontend, suspicion: Suspicion) -> None:
+        from daemon.ingress.probe import status_of  # a node without failing routes needs no HTTP client
+
         table = self._table()
         began_s = asyncio.get_running_loop().time()
         method = suspicion.method

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.server import ServerHealth, ServerRecord
@@ -34,3 +36,17 @@ def server_health(member: PeerStatus, record: ServerRecord | None, stable_since_
         healthy=stable_since_ns > 0,
         stable_since_ns=stable_since_ns,
     )
+
+
+def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> str:
+    """Why the others could not continue without this server; or ""."""
+    others = [server for server in servers if server.voter and server.id != leaving.id]
+    alive = sum(server.status == ALIVE for server in others)
+    needed = len(others) // 2 + 1
+    if not leaving.voter or alive >= needed:
+        return ""
+    if not others and any(server.status == ALIVE and server.id != leaving.id for server in servers):
+        return "no other server votes yet; a new one does so soon after it has caught up"
+    if not others:
+        return "it is the only voter; add another server first, or end the cluster with `encamp uninstall`"
+    return f"{alive} of the {len(others)} other voters are alive, and {needed} must be; remove the dead ones first"

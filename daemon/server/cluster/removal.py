@@ -15,7 +15,7 @@ from daemon.model.local_data import writable_mounts
 from daemon.model.node import Node
 from daemon.model.server import ServerHealth
 from daemon.model.volume import DELETING, DynamicVolume, bindings_in_force
-from daemon.server.cluster.health import ALIVE
+from daemon.server.cluster.health import ALIVE, quorum_obstacle
 from daemon.server.cluster.other_places import tied_jobs
 from daemon.state.state import State
 
@@ -154,19 +154,6 @@ def _absent_nodes(state: State, servers: Sequence[ServerHealth], removed_id: str
     machines = (machine for machine in _machines(state, servers) if removed_id not in machine.ids)
     names = sorted(machine.name for machine in machines if machine.is_down and machine.server is None)
     return tuple(names[:_NAMES_MAX])
-
-
-def quorum_obstacle(servers: Sequence[ServerHealth], leaving: ServerHealth) -> str:
-    others = [server for server in servers if server.voter and server.id != leaving.id]
-    alive = sum(server.status == ALIVE for server in others)
-    needed = len(others) // 2 + 1
-    if not leaving.voter or alive >= needed:
-        return ""
-    if not others and any(server.status == ALIVE and server.id != leaving.id for server in servers):
-        return "no other server votes yet; a new one does so soon after it has caught up"
-    if not others:
-        return "it is the only voter; add another server first, or end the cluster with `encamp uninstall`"
-    return f"{alive} of the {len(others)} other voters are alive, and {needed} must be; remove the dead ones first"
 
 
 def volumes_on(state: State, node_id: str) -> list[DynamicVolume]:

@@ -13,7 +13,6 @@ from daemon.model.errors import Conflict
 from daemon.model.join_token import hash_secret
 from daemon.model.node import RemovedNode
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.cluster import removal
 from daemon.server.context import ServerContext
 from daemon.server.controllers.autopilot.controller import remove_server
 from daemon.server.endpoints.servers import ServerEndpoints
@@ -40,6 +39,10 @@ class RemovalEndpoints:
         self._servers = servers
 
     def _plan(self, text: str) -> api.RemovalPlan:
+        from daemon.server.cluster import (
+            removal,  # it needs the scheduler, which an idle server does not load
+        )
+
         state = self._context.state
         servers = self._servers.seen()
         if state.feature_level < NodePurge.newer["removed"]:
@@ -88,6 +91,8 @@ class RemovalEndpoints:
 
     async def _lock_out(self, plan: api.RemovalPlan) -> None:
         """Forget its node, and record the removal. A machine without a node is recorded by the id of its server."""
+        from daemon.server.cluster import removal
+
         context = self._context
         id_ = plan.node_id or plan.server_id
         if not id_:

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.cluster.other_places import LastInstances, last_instances
 from daemon.server.context import ServerContext
 from daemon.server.controllers.volumes.replacements import tasks_to_check
 from daemon.server.leader import Leader
 from daemon.server.routing.to_node import NodeRouter
+
+if TYPE_CHECKING:
+    from daemon.server.cluster.other_places import LastInstances
 
 #: a missing image is refused at once. A pull that takes longer is left to the start.
 _LIMIT_S = 20.0
@@ -30,6 +33,8 @@ class RemovalPreflightEndpoints:
     @handles(api.REMOVAL_PREFLIGHT)
     async def preflight(self, request: api.IdQuery, call: Call) -> api.PreflightResponse:
         """Why the groups that run only on a node could not start elsewhere. `id` is that of the node."""
+        from daemon.server.cluster.other_places import last_instances
+
         fleet = self._leader().volumes.planner().fleet
         gate = asyncio.Semaphore(_AT_ONCE)
         deadline_s = asyncio.get_running_loop().time() + _LIMIT_S

@@ -14,9 +14,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.server import ServerHealth, ServerRecord
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.cluster.health import ALIVE, FAILED, server_health
+from daemon.server.cluster.health import ALIVE, FAILED, quorum_obstacle, server_health
 from daemon.server.cluster.member import MemberInfo, health_of
-from daemon.server.cluster.removal import quorum_obstacle
 from daemon.server.context import ServerContext
 from daemon.server.controllers.autopilot.controller import remove_server
 from daemon.server.leader import Leader

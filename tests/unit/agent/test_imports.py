@@ -29,8 +29,9 @@ def test_the_http_process_loads_large_libraries_only_for_the_routes_that_need_th
 @pytest.mark.thorough
 def test_an_idle_agent_does_not_load_what_only_some_jobs_need() -> None:
     code = "import sys, daemon.agent.run, daemon.node.agent, daemon.server.server, plugins.manager as m\n"
+    code += "import daemon.node.ingress\n"
     code += "m.PluginManager().load_all(); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     unwanted = "importlib.metadata logging.handlers zoneinfo h11 bcrypt acme apprise daemon.scheduler.place"
-    unwanted += " daemon.server.why.job"
+    unwanted += " daemon.server.why.job daemon.scheduler.fit.feasible daemon.server.login.bindings"
     assert not set(unwanted.split()) & set(done.stdout.split())

@@ -11,6 +11,7 @@ from daemon.api.node_list import node_stub
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES
 from daemon.health.facts import AGENT_LOG, LEVELS, Examined, Facts
 from daemon.health.findings import problems
+from daemon.model.acl import TokenStub
 from daemon.model.alert import Alert, LostNode
 from daemon.model.authority import HTTPS
 from daemon.model.backup import BackupRepository
@@ -19,7 +20,6 @@ from daemon.model.node import HEARTBEAT_MISSED, VOLUME_PROBLEM, Node
 from daemon.model.server import ServerHealth
 from daemon.model.volume import UNAVAILABLE, Step
 from daemon.model.wording import iso, span
-from daemon.server.login.bindings import may_have_issued
 from daemon.state.state import State
 
 _HOUR_NS = 3600 * NS_PER_S
@@ -221,7 +221,6 @@ def of_volumes(state: State, now_ns: int) -> Iterator[Alert]:
 
 def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator[Alert]:
     """The alerts about tokens that are in use and expire soon. `used_ns`: the last use of each, by accessor."""
-    methods = list(state.table(AUTH_METHODS.table).values())
     for accessor in sorted(used_ns):
         token = state.acl.tokens.get(accessor)
         if token is None:
@@ -232,8 +231,8 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
         is_in_use = used_ns[token.accessor_id] > warn_from_ns - 3 * warning_period_ns
         if day_ns < warn_from_ns or not is_in_use:
             continue
-        if any(may_have_issued(method, token) for method in methods):
-            continue  # the token comes from a login, so its user can simply log in again
+        if _is_from_login(state, token):
+            continue  # its user can simply log in again
         verb = "has expired" if token.is_expired(day_ns) else "expires"
         yield Alert(
             id=f"cluster/token/{token.accessor_id[:8]}",
@@ -241,6 +240,12 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
             since_ns=warn_from_ns,
             details=("Replace it with `encamp acl token create`, and then delete it.",),
         )
+
+
+def _is_from_login(state: State, token: TokenStub) -> bool:
+    from daemon.server.login.bindings import may_have_issued  # most servers never need it
+
+    return any(may_have_issued(method, token) for method in state.table(AUTH_METHODS.table).values())
 
 
 def of_schedules(state: State, day_ns: int) -> Iterator[Alert]:

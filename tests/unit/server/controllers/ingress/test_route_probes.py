@@ -42,7 +42,7 @@ async def watch(monkeypatch, report, statuses_at):
             rates.append(probes.corrected(HOST, ErrorRate()))
             await asyncio.sleep(1)
 
-    monkeypatch.setattr(route_probes, "status_of", status_of)
+    monkeypatch.setattr("daemon.ingress.probe.status_of", status_of)
     await first(probes.run(), follow())
     return rates, methods
 
