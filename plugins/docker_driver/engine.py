@@ -58,6 +58,8 @@ class Engine:
         self._follows: bool | None = None
         self._info: dict[str, Any] | None = None
         self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="docker")
+        # hundreds of connections at once could overflow the backlog of the socket
+        self._inspections = asyncio.Semaphore(THREADS)
         self._lock = threading.Lock()
         self._is_closed = False
 
@@ -208,6 +210,7 @@ class Engine:
         try:
             async with (
                 asyncio.timeout(self.call_timeout_s),
+                self._inspections,
                 self.stream("GET", f"/containers/{container}/json", answer_timeout_s=None) as stream,
             ):
                 return await stream.json()
