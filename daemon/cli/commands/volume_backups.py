@@ -313,19 +313,31 @@ def _why_not_restored(lost: VolumeSummary, summaries: Iterable[VolumeSummary]) -
     return why
 
 
+def _reasons_to_skip(
+    session: Session, lost: Sequence[VolumeSummary], summaries: Sequence[VolumeSummary]
+) -> dict[tuple[str, str, str], str]:
+    """By the key of a lost volume. The volumes of one backup are skipped together."""
+    reasons = {}
+    for each in lost:
+        why = _why_not_restored(each, summaries)
+        if not why:
+            continue
+        reasons[each.volume.key] = why
+        if each.volume.backup:
+            for key in sorted(_keys_of_set(session, each.volume)):
+                reasons.setdefault(key, f'it is backed up together with "{each.volume.name}"')
+    return reasons
+
+
 def _restore_lost(session: Session, begin: Callable[..., object], *, detach: bool) -> None:
     _await_node_statuses(session, "*")
     summaries = _summaries_with_copies(session, "*")
     lost = [each for each in summaries if each.is_lost and not each.volume.copy_of]
     if not lost:
         session.console.line("No volume is on a node that is down or gone.")
-    failures = []
-    withheld = set()
-    for each in lost:
-        if why := _why_not_restored(each, summaries):
-            failures.append(f'volume "{each.volume.name}" was not restored, because {why}')
-            withheld |= _keys_of_set(session, each.volume)
-    volumes = [each.volume for each in lost if each.volume.key not in withheld]
+    reasons = _reasons_to_skip(session, lost, summaries)
+    failures = [f'volume "{name}" was not restored, because {why}' for (_, name, _), why in reasons.items()]
+    volumes = [each.volume for each in lost if each.volume.key not in reasons]
     if without := [each.name for each in volumes if not each.backup]:
         failures.append(
             f"these volumes have no backup block, and were not restored: {', '.join(without)}. To start their jobs "

@@ -39,9 +39,8 @@ class RemovalEndpoints:
         self._servers = servers
 
     def _plan(self, text: str) -> api.RemovalPlan:
-        from daemon.server.cluster import (
-            removal,  # it needs the scheduler, which an idle server does not load
-        )
+        # it needs the scheduler, which an idle server does not load
+        from daemon.server.cluster import removal
 
         state = self._context.state
         servers = self._servers.seen()

@@ -52,3 +52,4 @@ def test_a_copy_that_is_newer_than_the_backup_holds_back_the_whole_set(
     result = encamp("volume", "restore", "-lost", "-force", "-detach")
     assert bool(agent.called(api.VOLUME_RESTORE)) == restores, result.err
     assert ("the copy cccccccc on m2" in result.err) != restores
+    assert ('volume "wal" was not restored' in result.err) != restores

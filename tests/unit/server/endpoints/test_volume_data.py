@@ -476,6 +476,15 @@ async def test_a_failed_backup_without_a_schedule_raises_an_alert(site):
     assert "cluster/backup/default/pg" in [each.id for each in (await site.call(api.ALERT_LIST)).alerts]
 
 
+async def test_a_restore_over_http_can_exclude_a_volume(site):
+    for name in ("pg", "wal"):
+        await site.volume(name, backup=NIGHTLY)
+    await site.kit.run_and_settle(using("pg", "wal"))
+    body = {"Snapshot": "0123abcd", "WithCompanions": True, "Excluded": ["wal"]}
+    assert (await HttpKit(site.kit).send("PUT", "/v1/volume/host/pg/restore", body)).status == 200
+    assert [name for name, _, status in site.volumes() if status == "incoming"] == ["pg"]
+
+
 async def test_a_restore_with_a_misspelt_field_is_refused(site):
     await site.volume(backup=NIGHTLY)
     for key, status in (("SnapshotID", 400), ("Snapshot", 200)):

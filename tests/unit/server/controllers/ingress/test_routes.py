@@ -405,6 +405,13 @@ async def test_a_route_that_no_node_loads_is_unavailable(kit):
     assert ids == [f"node/{kit.edge.name}/ingress", "job/default/shop", f"route/{HOST}/unavailable"]
 
 
+async def test_the_path_of_a_missing_certificate_does_not_make_it_expired(kit):
+    await kit.run_and_settle(job(tls="certificates/expired"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(130)
+    assert "clients reject it" in str((await kit.do(api.ALERT_LIST)).alerts)
+
+
 async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
     async def alerts():
         await kit.route()
