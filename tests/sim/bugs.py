@@ -333,7 +333,8 @@ BUGS = {
     "wake nothing that waits for a quota": Bug(
         BlockedEvals, "unblock_quota", lambda real: lambda *_: [], "waits for quota", 5, "quotas"
     ),
-    "skip an fsync": Bug(SimLogStore, "sync", _skip_fsync, "was something else", 5, "blackouts"),
+    # in most seeds, the server's own invariant ends the run before the checker sees it
+    "skip an fsync": Bug(SimLogStore, "sync", _skip_fsync, "was something else", 40, "blackouts"),
     "acknowledge early": Bug(Disk, "put", _ack_early, "was something else", 100, "blackouts"),
     "drop a nack": Bug(Broker, "nack", _drop, "pending for too long", 20),
     "no re-check of a plan": Bug(commits, "check_plan", _no_recheck, "are promised", 5),

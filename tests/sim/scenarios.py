@@ -63,15 +63,19 @@ def late_copies(cluster):
     """Again and again the leader hears one server and is not heard by it: answers are lost, and writes sent again."""
     world = cluster.world
 
-    def cut(for_s):
+    def cut(turn, for_s):
         others = [server for server in cluster.servers if server is not cluster.leader]
         if cluster.leader is not None and others:
-            link = (cluster.leader.name, world.random.choice(others).name)
+            follower = world.random.choice(others)
+            link = (cluster.leader.name, follower.name)
             world.network.block(*link)
             world.later(for_s, world.network.unblock, *link)
+            # the other users rarely write to this follower before it has noticed the cut
+            address = cluster.users.servers[cluster.servers.index(follower)]
+            cluster.users.write_through(address, f"writer{turn}")
 
     for turn in range(8):
-        world.at(10.0 + 12.0 * turn, cut, 3.0 + turn % 4)
+        world.at(10.0 + 12.0 * turn, cut, turn, 3.0 + turn % 4)
     return ("a copy of a write was known",)
 
 

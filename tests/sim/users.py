@@ -70,6 +70,17 @@ class Users:
             await self._operate(name, random, random.choice(clients))
             await asyncio.sleep(random.expovariate(1.0) * 2.0)
 
+    def write_through(self, server, name):
+        """One more user, with a machine of this name, submits a job to this address now."""
+
+        async def main():
+            client = sim_client(server)
+            await client.start()
+            await self._perform(name, self._register, self.world.stream(name), client)
+            await CURRENT.get().terminated.wait()
+
+        self.world.machine(name).boot(main)
+
     async def _operate(self, name, random, client):
         kinds = (
             (30, self._register), (12, self._scale), (8, self._stop), (14, self._read), (16, self._write_register),
@@ -77,6 +88,9 @@ class Users:
             (2, self._evaluate), (1, self._collect), (3, self._plan),
         )  # fmt: skip
         [work] = random.choices([work for _, work in kinds], [weight for weight, _ in kinds])
+        await self._perform(name, work, random, client)
+
+    async def _perform(self, name, work, random, client):
         key, written, call = work(random)
         operation = Operation(name, work.__name__.strip("_"), key, self.world.loop.time(), written=written)
         self.history.append(operation)
