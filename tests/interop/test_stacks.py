@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 
@@ -428,11 +429,11 @@ def test_an_existing_project_keeps_its_edition_until_it_opts_in(encamp):
     for words in (("job", "plan", file), ("apply", "-check", str(encamp.folder)), ("job", "run", file)):
         assert "x-encamp: {edition: 2}" in agent.run(*words).stderr
     assert len(open_ports(encamp) - before) == len(agent.allocs("blog")) == 1
-    encamp.write("blog", text + "x-encamp: {edition: 2}", BUSYBOX="127.0.0.1:1/absent")
-    assert "was not updated" in agent.run("apply", "-yes", str(encamp.folder), check=False).stderr
-    encamp.write("blog")
-    assert (
-        "Traefik must run on this node" in agent.run("apply", "-yes", str(encamp.folder), limit_s=120).stderr
-    )
+    apply = partial(agent.run, "apply", "-yes", str(encamp.folder), check=False)
+    encamp.write("blog", text + "x-encamp: {edition: 2}")
+    assert "would empty the anonymous volumes" in apply().stderr
+    assert "Traefik must run on this node" in agent.run("job", "run", "-discard", file, limit_s=120).stderr
     assert open_ports(encamp) == before
     assert "warning" not in agent.run("job", "plan", encamp.write("blog", text)).stderr
+    encamp.write("blog", text, BUSYBOX="127.0.0.1:1/absent")
+    assert "was not updated" in apply().stderr
