@@ -101,13 +101,15 @@ test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Pyth
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
 # the parts of `make long`, quick ones first; each takes less than an hour on 2 cores
-PARTS := consensus bugs units agents clusters gossip interop
+PARTS := crowd consensus bugs units agents clusters gossip interop
+# alone, because its 10,000 nodes miss their heartbeats if other tests use the cores
+part.crowd := tests/system/agents/test_crowd.py
 part.consensus := tests/unit/consensus tests/system/consensus
 part.interop := -n 0 tests/interop
 part.bugs := tests/meta
 part.gossip := tests/unit/gossip tests/system/gossip
 part.clusters := tests/sim $(wildcard tests/system/test_simulated_*.py)
-elsewhere := $(addprefix --ignore=,$(part.consensus) $(part.gossip) $(part.clusters))
+elsewhere := $(addprefix --ignore=,$(part.crowd) $(part.consensus) $(part.gossip) $(part.clusters))
 part.units := tests/unit tests/house $(elsewhere)
 part.agents := tests/system tests/stories tests/released $(elsewhere)
 
