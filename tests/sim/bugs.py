@@ -179,11 +179,12 @@ def _without_step(skipped):
     """Moves and restores leave out one of their steps."""
 
     def lie(real):
-        def records(planner, volumes, node, operation):
-            steps = tuple(step for step in operation.steps if step != skipped)
-            return real(planner, volumes, node, msgspec.structs.replace(operation, steps=steps))
+        def plan(*args, **options):
+            records = real(*args, **options)
+            steps = tuple(step for step in records[0].operation.steps if step != skipped)
+            return tuple(record.operating(steps=steps) for record in records)
 
-        return records
+        return plan
 
     return lie
 
@@ -289,7 +290,7 @@ BUGS = {
         volume_rules, "backup_steps", _no_snapshot, "incomplete-backup", 20, "mixed_alone"
     ),
     "restore an empty directory": Bug(
-        Planner, "_records", _without_step(Step.RESTORE), "wrong-restore", 20, "mixed_alone"
+        Planner, "restore", _without_step(Step.RESTORE), "wrong-restore", 20, "mixed_alone"
     ),
     "move without the last copy": Bug(
         Planner, "_records", _without_step(Step.SYNC), "lost-write", 3, "moving_volumes"
