@@ -248,7 +248,7 @@ class PeriodicForceResponse(Answer, frozen=True, kw_only=True):
 class GroupWhy(Wire, frozen=True, kw_only=True):
     """Why a group does not run as requested. `lines` are plain sentences, the most important first."""
 
-    newer: ClassVar[dict[str, int]] = {"autoscaling": 4}
+    newer: ClassVar[dict[str, int]] = {"autoscaling": 4, "unavailable": 5}
 
     group: str
     desired: int = 0
@@ -256,6 +256,8 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     missing: int = 0
     #: of `running`: those that run in addition to the desired ones until they are promoted.
     canaries: int = 0
+    #: of `running`: those of the newest version that do not meet the `update` block's conditions of health now.
+    unavailable: int = 0
     lines: tuple[str, ...] = ()
     metric: AllocMetric | None = None
     #: the unmet `depends_on` that holds it back, then what that waits for, down to the first cause.

@@ -1,4 +1,4 @@
-"""Adds the availability of instances to the scheduler's input, for the groups in which it may stop some. Pure."""
+"""Adds the availability of instances to the scheduler's input, where it may stop some or end a deployment. Pure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections import defaultdict
 from msgspec.structs import replace
 
 from daemon.health.availability import Assessor, Purpose
+from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import JobType
@@ -47,7 +48,15 @@ def with_availability(state: State, item: EvalInput) -> EvalInput:
             )
         if job.type is JobType.SERVICE and any(alloc.is_leaving for alloc in allocs):
             for_moves[group.name] = Assessor(state, job, group, Purpose.MOVE, item.now_ns).of_group(allocs)
-    return replace(item, for_updates=for_updates, for_moves=for_moves)
+    regressed = _regressed_groups(state, job, item)
+    return replace(item, for_updates=for_updates, for_moves=for_moves, regressed_groups=regressed)
+
+
+def _regressed_groups(state: State, job: Job, item: EvalInput) -> tuple[str, ...]:
+    deployment = item.deployment
+    if deployment is None or deployment.job_version != job.version or not deployment.may_succeed:
+        return ()
+    return tuple(each.group for each in regressions(state, deployment, item.now_ns))
 
 
 def _is_changing(job: Job, group: TaskGroup, allocs: list[Allocation]) -> bool:

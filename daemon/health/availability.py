@@ -99,6 +99,12 @@ class Assessor:
             self._overlooked = set()
         return availability
 
+    def unavailable(self, allocs: list[Allocation]) -> list[Allocation]:
+        """Those of these live allocations whose own tasks or checks keep them from being available."""
+        proven = set(self._proven(allocs))
+        statuses = (Availability.FAILING, Availability.STARTING, Availability.SETTLING)
+        return [alloc for alloc in allocs if alloc.id not in proven and self.of(alloc) in statuses]
+
     def _judge(self, allocs: list[Allocation]) -> GroupAvailability:
         is_system = self._job.type is JobType.SYSTEM
         instances = dict.fromkeys(self._proven(allocs), Availability.AVAILABLE)

@@ -75,6 +75,13 @@ class Deployment(Wire, frozen=True, kw_only=True):
         return any(group.desired_canaries > 0 and not group.promoted for group in self.task_groups.values())
 
     @property
+    def may_succeed(self) -> bool:
+        """True when it runs, needs no promotion, and has counted enough healthy allocations."""
+        if self.status != DeploymentStatus.RUNNING or self.needs_promotion:
+            return False
+        return all(group.healthy_allocs >= group.desired_total for group in self.task_groups.values())
+
+    @property
     def is_promotable(self) -> bool:
         """True when all canaries are healthy and a person must promote them."""
         waiting = [

@@ -186,6 +186,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     #: by group, where instances may have to stop: their availability, by the rules of `update` and of `migrate`.
     for_updates: dict[str, GroupAvailability] = {}
     for_moves: dict[str, GroupAvailability] = {}
+    #: the groups that keep the deployment from succeeding, because instances that it has counted are not available.
+    regressed_groups: tuple[str, ...] = ()
     #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.
     forbidden_pools: tuple[str, ...] = ()
     #: the settings for the job's node pool.

@@ -10,6 +10,7 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, DeploymentChange
+from daemon.model.disruption import Disruption
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
@@ -136,6 +137,8 @@ class Outcome(msgspec.Struct):
                 AllocMark(alloc_id=alloc.id, unknown=True, followup_eval_id=timeout.id) for alloc in allocs
             )
         following.extend(self._after_stops())
+        # like a stop, the end of the deployment is evaluated again when availability changes
+        regressed = dict.fromkeys(self.input.regressed_groups, Disruption.DEPLOYMENT.value)
         done = msgspec.structs.replace(
             source,
             status=EvalStatus.COMPLETE,
@@ -147,7 +150,7 @@ class Outcome(msgspec.Struct):
             class_eligibility={},
             escaped_computed_class=False,
             quota_limit_reached="",
-            budget_waits=self.budget_waits,
+            budget_waits=regressed | self.budget_waits,
             awaited={name: each.reason for name, each in self.held.items() if not each.is_final},
             abandoned={name: each.reason for name, each in self.held.items() if each.is_final},
         )

@@ -99,7 +99,7 @@ class _System:
         for name, allocs in sorted(by_group.items()):
             self._stop(self.handover.defer(stop_all(self.job, name, allocs, self.nodes).stops))
         self._stop(self.handover.release())
-        if not self.only:
+        if not self.only and not self.input.regressed_groups:
             self.deployments.finish(self.settled)
         evaluation, now_ns = self.input.evaluation, self.input.now_ns
         self.outcome.deployment = self.deployments.new_deployment(evaluation, self.new_id, now_ns)

@@ -17,6 +17,7 @@ from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_WHY, GroupWhy
 from daemon.api.operation import Operation
 from daemon.cli.following.checks import CheckWatch
+from daemon.cli.following.confirmation import Confirmation
 from daemon.cli.following.deployment_watch import DeploymentWatch
 from daemon.cli.following.judge import (
     HealthJudge,
@@ -207,6 +208,7 @@ class Follower:
         judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
         deployment = DeploymentWatch(job.id, version, until_healthy=until_healthy, verbose=self._verbose)
         checks = CheckWatch(job, version)
+        confirmation = Confirmation(job)
 
         def step() -> Verdict | None:
             # Read after the allocations, so that they include all health reports that the deployment counts. A job that
@@ -240,7 +242,12 @@ class Follower:
                 # the version is not known to be good before the deployment has ended.
                 self._await_change_of(row)
                 return None
-            return ended or verdict
+            verdict = ended or verdict
+            if verdict is not None and verdict.exit_code == 0:
+                groups = self.fetch(JOB_WHY, id=job.id).groups
+                lines, verdict = confirmation.step(time.monotonic(), verdict, groups)
+                self.say(lines)
+            return verdict
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "healthy", limit_s)
 

@@ -60,7 +60,8 @@ class Reconciler:
             else:
                 decisions.append(self._retire(group.name, allocs))
         replaced = (stop.alloc for decision in decisions for stop in decision.stops if stop.next_allocation)
-        if self.deployments.finish({decision.name: decision.settled for decision in decisions}, replaced):
+        settled = {decision.name: decision.settled for decision in decisions}
+        if not self.input.regressed_groups and self.deployments.finish(settled, replaced):
             for decision in decisions:
                 decision.later.extend(decision.unasked)
         decisions.extend(self._retire(name, allocs) for name, allocs in sorted(by_group.items()))

@@ -50,7 +50,7 @@ from daemon.server.why.reasons import (
     with_deployment,
     with_held,
 )
-from daemon.server.why.unavailable import with_unavailable
+from daemon.server.why.unavailable import count_unavailable, with_unavailable
 from daemon.state.state import State
 
 #: task events that say why something does not run, the most important first.
@@ -117,6 +117,7 @@ def why(
         found = with_held(state, job, _with_nodes(state, job, found, allocs, now_ns), allocs)
         if not job.stop:
             found = with_unavailable(state, job, with_checks(state, found, allocs), assessment, now_ns)
+            found = replace(found, unavailable=count_unavailable(state, job, group, allocs, now_ns))
             found = _with_last_failure(job, found, allocs)
             if group.connects and group.count and job.status != JobStatus.DEAD:
                 found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))

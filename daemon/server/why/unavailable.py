@@ -8,6 +8,7 @@ from daemon.api.jobs import GroupWhy
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.health.job_health import Assessment
+from daemon.health.regressions import unavailable_allocs
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, TaskGroup
@@ -49,6 +50,21 @@ def with_unavailable(
     ):
         lines.append(_NO_NODE)
     return replace(found, lines=(*lines, *found.lines))
+
+
+def count_unavailable(state: State, job: Job, group: TaskGroup, allocs: list[Allocation], now_ns: int) -> int:
+    """The value of `GroupWhy.unavailable`."""
+    if job.type not in (JobType.SERVICE, JobType.SYSTEM):
+        return 0
+    running = [
+        alloc
+        for alloc in allocs
+        if alloc.task_group == group.name
+        and alloc.job_version == job.version
+        and alloc.client_status is ClientStatus.RUNNING
+        and not alloc.terminal
+    ]
+    return len(unavailable_allocs(state, job, group, running, now_ns))
 
 
 def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:

@@ -58,6 +58,7 @@ class Application:
     canaries: int = 0
     max_parallel: int = 1
     auto_revert: bool = False
+    auto_promote: bool = False
     order: str = STOP_FIRST
     paths: tuple[str, ...] = ("/",)
     #: in place of those for `paths`.
@@ -103,6 +104,7 @@ def service_job(app):
         canary=app.canaries,
         max_parallel=app.max_parallel,
         auto_revert=app.auto_revert,
+        auto_promote=app.auto_promote,
         **pacing,
     )
     scaling = ScalingPolicy(min=2, max=4, encamp_target=ScalingTarget(cpu=50, down_after_ns=15 * SECOND))

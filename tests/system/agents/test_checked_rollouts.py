@@ -146,7 +146,9 @@ def test_a_service_whose_check_begins_to_fail_is_restarted(agent: Agent) -> None
     wait_for("the check to fail", lambda: shops(agent)[:1] and shops(agent)[0]["Status"] == "failing")
     listed = agent.run("alloc", "checks", alloc).stdout
     assert "503" in listed and "no database" in listed
+    assert run(agent, "3", but=[("limit = 2", "limit = 0")]) == 1, "the unchanged job is not healthy"
     sick.unlink()
+    assert run(agent, "3", but=[("limit = 2", "limit = 0")]) == 0
     assert run(agent, "3") == 0
     sick.touch()
 

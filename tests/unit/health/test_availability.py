@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.health.availability import Purpose, group_availability
+from daemon.health.regressions import unavailable_allocs
 from daemon.model.alloc import AllocHealth
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus, NodeStatus, TaskStateName
@@ -13,6 +14,7 @@ from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, MigrateStrategy, UpdateStrategy
 from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.tasks import TaskState
+from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import task_events
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
@@ -131,6 +133,15 @@ def test_a_requested_restart_from_its_grant_to_its_end():
     world.reports(1020, "passing")
     world.reports(1025, "failing")
     assert world.at(1025) == "failing"
+
+
+@pytest.mark.parametrize(("reason", "count"), [(PAUSE_REASON, 0), ("by a user", 1)])
+def test_a_stopped_task_holds_back_a_deployment_unless_its_volume_needs_the_pause(reason, count):
+    world = healthy()
+    events = (task_events.started(100 * SECOND), task_events.restart_requested(200 * SECOND, reason))
+    world.reports(201, "pending", state=TaskStateName.PENDING, restarts=1, events=events)
+    allocs = list(world.state.alloc_outlines("default", "web"))
+    assert len(unavailable_allocs(world.state, world.spec, world.group, allocs, 900 * SECOND)) == count
 
 
 def test_a_task_that_has_crashed_is_not_starting():

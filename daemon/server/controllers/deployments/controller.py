@@ -17,6 +17,7 @@ import logging
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
@@ -25,12 +26,14 @@ from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.deployments.rules import (
+    Effect,
     Fail,
     Promote,
     Replace,
     hanging_canary,
     is_due,
     judge,
+    lasting_regression,
     may_act,
     needs_allocs,
     next_deadline_ns,
@@ -81,6 +84,8 @@ class DeploymentController(Controller):
         self._inherited: set[str] = set()
         #: deployment -> its modify_index when its allocations gave no reason to act.
         self._no_action_at_index: dict[str, int] = {}
+        #: deployment -> since when it has waited for instances that were healthy. A new leader waits anew.
+        self._regressed_since_s: dict[str, float] = {}
         #: by deployment.
         self._progress: dict[str, _Progress] = {}
         self._evaluated_at: dict[str, float] = {}
@@ -222,6 +227,7 @@ class DeploymentController(Controller):
         self._progress.pop(deployment_id, None)
         self._evaluated_at.pop(deployment_id, None)
         self._no_action_at_index.pop(deployment_id, None)
+        self._regressed_since_s.pop(deployment_id, None)
 
     async def reconcile(self) -> float:
         """Check the deployments that are due, and evaluate those with newly healthy allocations."""
@@ -282,7 +288,7 @@ class DeploymentController(Controller):
             )
             await self._propose(f"{len(transitions)} allocations", command, replacing)
 
-    def _judge(self, row: Deployment) -> Fail | Promote | Replace | None:
+    def _judge(self, row: Deployment) -> Effect | None:
         """Ask the rules about a deployment. Its allocations are read only if they can matter."""
         state = self._context.state
         allocs = []
@@ -296,11 +302,23 @@ class DeploymentController(Controller):
         job = state.job_version(row.namespace, row.job_id, row.job_version)
         effect = judge(row, job, allocs, self._context.clock.now_ns())
         if isinstance(effect, Promote):
-            return hanging_canary(row, state.hanging_allocs) or effect
+            effect = hanging_canary(row, state.hanging_allocs) or effect
         if effect is None:
             self._failed.discard(row.id)
             self._no_action_at_index[row.id] = row.modify_index
-        return effect
+        return self._unless_regressed(row, effect)
+
+    def _unless_regressed(self, row: Deployment, effect: Effect | None) -> Effect | None:
+        """While counted instances are unavailable, postpone a promotion, and limit the wait for it or for success."""
+        clock = self._context.clock
+        is_ready = isinstance(effect, Promote) or (effect is None and row.may_succeed)
+        found = regressions(self._context.state, row, clock.now_ns()) if is_ready else []
+        if not found:
+            self._regressed_since_s.pop(row.id, None)
+            return effect
+        since_s = self._regressed_since_s.setdefault(row.id, clock.mono_s())
+        self._soon.add(row.id)
+        return lasting_regression(row, found, clock.mono_s() - since_s)
 
     async def _fail(self, row: Deployment, description: str, revert: bool) -> None:
         change = DeploymentChange(

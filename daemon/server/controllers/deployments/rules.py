@@ -17,6 +17,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment, GroupDeployment
@@ -224,4 +225,17 @@ def hanging_canary(row: Deployment, hanging: frozenset[str]) -> Fail | None:
             return Fail(
                 f"group {name!r}: the canary {min(found)[:8]} responds to no request", group.auto_revert
             )
+    return None
+
+
+def lasting_regression(row: Deployment, found: Iterable[Regression], waited_s: float) -> Fail | None:
+    """The failure for an instance that has held back the deployment for too long."""
+    for each in found:
+        limit_s = each.healthy_deadline_ns / NS_PER_S
+        if waited_s >= limit_s:
+            words = (
+                f"group {each.group!r}: allocation {each.alloc_id[:8]} has become unavailable, and has not recovered "
+                f"within its healthy_deadline of {limit_s:g} s"
+            )
+            return Fail(words, row.task_groups[each.group].auto_revert)
     return None

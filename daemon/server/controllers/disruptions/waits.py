@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
+from daemon.health.regressions import regressions
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import Disruption
 from daemon.model.enums import DeploymentStatus
@@ -64,6 +65,11 @@ class Wait(NamedTuple):
         """What the operation waits for, and how to end the wait."""
         if self.disruption is Disruption.DRAIN and (volume := _moving_volume(state, self.job)):
             return f'The drain of group "{self.group}" waits while the volume "{volume}" of its job moves.'
+        if self.disruption is Disruption.DEPLOYMENT and (short := self._regressed_alloc(state, now_ns)[:8]):
+            return (
+                f'The deployment waits for allocation {short} of group "{self.group}", which was healthy, but is not '
+                f"available now; see `encamp alloc status {short}`."
+            )
         advice = _OVERRIDES[self.disruption]
         deployment = state.latest_deployment(*self.job.key)
         if deployment is not None and deployment.status is DeploymentStatus.FAILED:
@@ -79,6 +85,14 @@ class Wait(NamedTuple):
         purpose = _PURPOSES.get(self.disruption, Purpose.UPDATE)
         budget = Budget(group_availability(state, self.job, group, purpose, now_ns))
         return f'The {self.disruption} waits for the disruption budget of group "{group.name}": {budget}. {advice}'
+
+    def _regressed_alloc(self, state: State, now_ns: int) -> str:
+        """The id of an allocation of the group that keeps the deployment from succeeding, or ""."""
+        deployment = state.latest_deployment(*self.job.key)
+        if deployment is None or not deployment.may_succeed:
+            return ""
+        found = regressions(state, deployment, now_ns)
+        return next((each.alloc_id for each in found if each.group == self.group), "")
 
 
 def _moving_volume(state: State, job: Job) -> str:

@@ -169,6 +169,7 @@ def test_reverting_follows_until_healthy(rollouts: ScriptedAgent, encamp: Encamp
     rollouts.on(api.JOB_GET, api.JobResponse(job=make_job(version=4)))
     up = running(healthy=True, job_version=4)
     rollouts.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(up,)))
+    rollouts.on(api.JOB_WHY, api.JobWhyResponse(id="web", status="running"))
     result = encamp("job", "revert", "web", "1")
     assert result.code == 0 and "version 1 is restored as version 4" in result.out
 

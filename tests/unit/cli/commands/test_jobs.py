@@ -89,6 +89,7 @@ def serve_run(
         api.JobResponse(job=make_job(type=type, status="dead" if type == "batch" else "running")),
     )
     agent.on(api.JOB_DEPLOYMENTS, api.DeploymentListResponse())
+    agent.on(api.JOB_WHY, api.JobWhyResponse(id="web", status="running"))
     steps = iter(allocs) if hasattr(allocs, "__next__") else itertools.repeat(allocs)
     agent.on(api.ALLOC_LIST, lambda _: api.AllocListResponse(allocations=tuple(next(steps))))
 

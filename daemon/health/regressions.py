@@ -1,0 +1,70 @@
+"""Finds the instances of a deployment that were judged healthy, but are not available now. Pure.
+
+Theory: a node's verdict is final, so the counters of a deployment describe the past. Before a deployment succeeds or
+promotes itself, it must also be true that its instances work now.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import NamedTuple
+
+from daemon.health.availability import Assessor, Purpose
+from daemon.health.transitions import was_paused
+from daemon.model.alloc import Allocation
+from daemon.model.deployment import Deployment
+from daemon.model.disruption import BUDGET_SINCE
+from daemon.model.job import Job, TaskGroup
+from daemon.model.policies import UpdateStrategy
+from daemon.state.state import State
+
+#: a large group often has a failing instance, which says nothing about its version.
+_SIGNIFICANT_PERCENT = 10
+
+
+class Regression(NamedTuple):
+    """One of the instances for which a group holds back its deployment, and the time that it has to recover."""
+
+    group: str
+    alloc_id: str
+    healthy_deadline_ns: int
+
+
+def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regression]:
+    """At most one for each group."""
+    job = state.job_version(deployment.namespace, deployment.job_id, deployment.job_version)
+    if job is None or state.feature_level < BUDGET_SINCE:
+        return []
+    counted: defaultdict[str, list[Allocation]] = defaultdict(list)
+    for alloc in state.alloc_outlines(*job.key):
+        if alloc.deployment_id == deployment.id and alloc.is_healthy and not alloc.terminal:
+            counted[alloc.task_group].append(alloc)
+    found = []
+    for group in job.task_groups:
+        allocs = counted[group.name]
+        failing = unavailable_allocs(state, job, group, allocs, now_ns)
+        if not failing or group.update is None:
+            continue
+        is_significant = len(failing) * 100 >= len(allocs) * _SIGNIFICANT_PERCENT
+        if is_significant or any(alloc.is_canary for alloc in failing):
+            found.append(Regression(group.name, failing[0].id, group.update.healthy_deadline_ns))
+    return found
+
+
+def unavailable_allocs(
+    state: State, job: Job, group: TaskGroup, allocs: list[Allocation], now_ns: int
+) -> list[Allocation]:
+    """Those of these live allocations that do not meet the conditions of the `update` block now."""
+    health_check = (group.update or UpdateStrategy()).health_check
+    # the availability of a routed group always includes its checks
+    follows_availability = health_check == "checks" or (health_check == "task_states" and not group.routed)
+    if group.once or not allocs or not follows_availability:
+        return []
+    unavailable = Assessor(state, job, group, Purpose.UPDATE, now_ns).unavailable(allocs)
+    return [alloc for alloc in unavailable if not _is_paused(state.alloc(alloc.id) or alloc)]
+
+
+def _is_paused(alloc: Allocation) -> bool:
+    """A backup or a move may take any time, which is no reason to revert a version."""
+    has_crashed = any(task.is_crashing for task in alloc.task_states.values())
+    return was_paused(alloc) and not (alloc.all_run or has_crashed)

@@ -1,0 +1,99 @@
+"""Instances that were judged healthy, and begin to fail before their deployment has ended."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from daemon.api import catalog as api
+from tests.sim.mixed.applications import Application, as_system_job, service_job
+from tests.sim.mixed.story import story
+from tests.sim.test_routed_system_jobs import begin_as_system_job
+
+pytestmark = pytest.mark.thorough
+
+SHOP = Application("shop", count=2, start_s=15, deadline_s=60, auto_revert=True)
+
+
+async def break_an_updated_instance(user):
+    """Deploy. The first new instance hangs while the last one starts. Returns it and the deployment's id."""
+    old = user.tasks
+    await user.deploy(user.app)
+    await user.until_gone(old)
+    first = next(task for task in user.tasks if task.responds)
+    await user.hang(first)
+    await asyncio.sleep(25)
+    return first, (await user.latest_deployment(user.app)).id
+
+
+async def deployment_of(user, deployment_id):
+    return (await user.call(api.DEPLOYMENT_GET, api.IdQuery(id=deployment_id))).deployment
+
+
+@story(SHOP)
+async def test_a_deployment_waits_until_the_instance_recovers(user):
+    first, deployment_id = await break_an_updated_instance(user)
+    assert (await deployment_of(user, deployment_id)).status == "running"
+    why = await user.why()
+    assert "was healthy, but is not available now" in why.waits[0]
+    assert why.groups[0].unavailable == 1
+    first.resume()
+    await asyncio.sleep(10)
+    assert (await deployment_of(user, deployment_id)).status == "successful"
+    assert (await user.why()).groups[0].unavailable == 0
+
+
+@story(SHOP)
+async def test_a_deployment_fails_and_reverts_if_the_instance_does_not_recover(user):
+    first, deployment_id = await break_an_updated_instance(user)
+    await user.until_gone([first])
+    failed = await deployment_of(user, deployment_id)
+    assert failed.status == "failed"
+    assert "has not recovered within its healthy_deadline of 60 s; reverting" in failed.status_description
+    await user.until_deployed()
+    assert len(user.reached()) == 2
+
+
+@story(SHOP)
+async def test_the_deployment_of_a_system_job_waits_too(user):
+    await begin_as_system_job(user, service_job(SHOP))
+    old = user.tasks
+    await user.run_job(as_system_job(service_job(replace(SHOP, release=1))))
+    await user.until_gone(old)
+    first = next(task for task in user.tasks if task.responds)
+    await user.hang(first)
+    await asyncio.sleep(40)
+    assert (await user.latest_deployment(SHOP)).status == "running"
+    first.resume()
+    await user.until_deployed()
+
+
+@story(replace(SHOP, count=11, max_parallel=6))
+async def test_one_failing_instance_does_not_hold_back_a_large_group(user):
+    _, deployment_id = await break_an_updated_instance(user)
+    assert (await deployment_of(user, deployment_id)).status == "successful"
+
+
+@story(replace(SHOP, health_check="task_states"))
+async def test_checks_do_not_count_if_the_update_block_ignores_them(user):
+    _, deployment_id = await break_an_updated_instance(user)
+    assert (await deployment_of(user, deployment_id)).status == "successful"
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+@story(SHOP)
+async def test_canaries_promote_themselves_only_while_all_of_them_work(user, recovers):
+    stable = user.tasks
+    await user.deploy(SHOP, canaries=2, auto_promote=True, auto_revert=False)
+    await user.until(lambda: len(user.tasks) == 4)
+    early, late = (task for task in user.tasks if task not in stable)
+    await user.hang(late)
+    await asyncio.sleep(20)
+    await user.hang(early)
+    late.resume()
+    await asyncio.sleep(15)
+    assert (await user.latest_deployment(SHOP)).needs_promotion
+    if recovers:
+        early.resume()
+    await user.until_deployed("successful" if recovers else "failed")
+    assert user.fewest == 2
