@@ -59,7 +59,9 @@ class QuarantineController(Controller):
         """Node id -> how much the job's failures on that node count; for the scheduler."""
         if self._config.mode == OFF:
             return {}
-        return self.scores.of_job((job.namespace, job.parent_id or job.id), now_ns)
+        if job.parent_id:
+            return self.scores.of_job((job.namespace, job.parent_id), now_ns)
+        return self.scores.of_version(job.key, job.submit_time_ns, now_ns)
 
     # ---- following the state ----
 

@@ -136,6 +136,17 @@ class FailureScores:
         found = ((node_id, self._faded(tally, now_ns)) for node_id, tally in tallies)
         return {node_id: min(1.0, score) for node_id, score in found if score >= FADED}
 
+    def of_version(self, job: JobKey, submit_time_ns: int, now_ns: int) -> dict[str, float]:
+        """The same, but without the failures of earlier versions, if those have failed on several nodes.
+
+        Otherwise one bad release would crowd the instances of the next one on the nodes that it has not reached.
+        """
+        scores = self.of_job(job, now_ns)
+        earlier = {node_id for node_id in scores if self._nodes[node_id][job].last_ns < submit_time_ns}
+        if len(earlier) <= 1:
+            return scores
+        return {node_id: score for node_id, score in scores.items() if node_id not in earlier}
+
     def blames(self, node_id: str, now_ns: int) -> list[Blame]:
         """How much each job counts against a node, the highest weight first."""
         found = []

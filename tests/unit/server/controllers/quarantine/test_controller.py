@@ -151,6 +151,16 @@ async def test_what_runs_there_goes_on_and_the_node_cannot_say_otherwise(kit: Ki
     assert stored(kit, bad).quarantined
 
 
+async def test_a_version_that_failed_on_several_nodes_does_not_crowd_the_next_on_the_others(kit):
+    nodes = {node.id: node for node in [await kit.node("n1"), await kit.node("n2")]}
+    await kit.run_and_settle(make_job("web", count=2, group={"reschedule_policy": NEVER}))
+    for alloc in kit.live("web"):
+        await kit.report(nodes.pop(alloc.node_id), alloc, ClientStatus.FAILED, exit_code=1)
+    await kit.node("n3")
+    await kit.run_and_settle(make_job("web", count=3, meta={"release": "2"}))
+    assert len({alloc.node_id for alloc in kit.live("web")}) == 3
+
+
 async def test_a_job_that_failed_on_a_node_goes_elsewhere_though_packing_would_bring_it_back(
     kit: Kit,
 ) -> None:
