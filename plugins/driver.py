@@ -397,6 +397,10 @@ class Driver(ABC):
         present node. Only built-in drivers can override it.
         """
 
+    async def confirm_running(self, task_id: str) -> bool:
+        """Whether the task runs now, if `wait` can be late. Only built-in drivers can override it."""
+        return True
+
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         """What identifies the task's image in registries. Only built-in drivers can override it."""
         return ()

@@ -34,6 +34,7 @@ from plugins.docker_driver.facts import (
     ENGINE_ATTRIBUTE,
     attributes,
     engine_id,
+    exit_result,
     exposed_port,
     stats_of,
     unhealthy,
@@ -70,6 +71,8 @@ KILL_TIMEOUT_S: Final = 30.0
 REACH_TIMEOUT_S: Final = 10.0
 FINGERPRINT_TIMEOUT_S: Final = 4.5
 _ORPHAN_POLL_S: Final = 0.2
+#: an engine that has hung for so long gets the same time to process the exits that it has missed.
+_CATCH_UP_S: Final = 1.0
 WRITER_THREADS: Final = 4
 #: how long an image waits for its update, which other pulls and dependencies may delay.
 _PULLED_AHEAD_S: Final = 3600.0
@@ -525,6 +528,16 @@ class DockerDriver(Driver):
                 self.images.release(image_id, task_id, _PULLED_AHEAD_S)
                 await self.images.tag(image_id, repository, tag)
                 return
+
+    async def confirm_running(self, task_id: str) -> bool:
+        """Asks the engine, which reports no exit while it hangs or is down."""
+        container = self._tracked(task_id).state.container_id
+        asked_s = time.monotonic()
+        inspected = await self.engine.inspect(container)
+        if time.monotonic() - asked_s > _CATCH_UP_S:
+            await asyncio.sleep(_CATCH_UP_S)
+            inspected = await self.engine.inspect(container)
+        return exit_result(inspected) is None
 
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self.images.digests(self._tracked(task_id).state.image_id)

@@ -86,6 +86,9 @@ class RemoteDriver:
         """Check that a task could start here."""
         await self._host.call(self._driver.preflight(config, namespace, digests), timeout_s=START_S)
 
+    async def confirm_running(self, task_id: str) -> bool:
+        return await self._host.call(self._driver.confirm_running(task_id), timeout_s=_SHORT_S)
+
     async def image_digests(self, task_id: str) -> tuple[str, ...]:
         return await self._host.call(self._driver.image_digests(task_id), timeout_s=_SHORT_S)
 

@@ -50,7 +50,7 @@ class AllocCore:
         known = self.record.tasks
         self.tasks = {task.name: TaskCore(task, known.get(task.name, TaskRecord())) for task in spec.tasks}
         #: time for which the HEALTHY timer is set; 0: it is not set.
-        self._healthy_timer_ns = 0
+        self.healthy_timer_ns = 0
         #: the last word of the checks.
         self._checked = i.Checked(statuses={}, good_since_ns=0)
         #: no task may start. It is not in the record, so that it ends with the agent.
@@ -114,7 +114,7 @@ class AllocCore:
         if spec.deployment_id == self.record.deployment_id:
             return effects
         self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
-        self._healthy_timer_ns = 0
+        self.healthy_timer_ns = 0
         if self.record.phase == AllocPhase.RUNNING:
             effects += self._set_deadlines(now_ns)
         self._judge_health(now_ns, effects)
@@ -185,7 +185,7 @@ class AllocCore:
                 if (
                     self._may_become_healthy
                     and self._healthy_since_ns() is not None
-                    and self._healthy_timer_ns
+                    and self.healthy_timer_ns
                 ):
                     self._set(healthy=True, healthy_at_ns=now_ns)
                 return []
@@ -493,9 +493,9 @@ class AllocCore:
         if since_ns is not None:
             # `since_ns` is 0 for an allocation without tasks
             at_ns = (since_ns or self.record.begun_ns) + min_healthy_ns
-        if at_ns == self._healthy_timer_ns:
+        if at_ns == self.healthy_timer_ns:
             return
-        self._healthy_timer_ns = at_ns
+        self.healthy_timer_ns = at_ns
         if at_ns:
             effects.append(SetTimer(timer=Timer.HEALTHY, at_ns=at_ns))
         else:

@@ -55,6 +55,7 @@ log = logging.getLogger("encamp.node")
 
 #: interval of retries when the record could not be stored.
 _DIRTY_S = 1.0
+_CONFIRM_AGAIN_S = 1.0
 #: the most driver messages in the queue. Further ones are dropped, since they are only information.
 _NOTES_MAX = 256
 #: the phases in which a task can get signals and run commands.
@@ -202,6 +203,9 @@ class AllocRunner:
         if timer is Timer.GROUP_DELAY and self.core.spec.drains_requests:
             self._scope.spawn(self._services.drain_requests(self.placed), "request draining")
             return
+        if timer is Timer.HEALTHY and (tasks := self._unchecked_containers()):
+            self._scope.spawn(self._confirm_health(tasks, self.core.healthy_timer_ns), "health confirmation")
+            return
         inputs: dict[Timer, i.AllocInput] = {
             Timer.RESTART: i.ForTask(task=task, input=i.RestartDue()),
             Timer.SHUTDOWN_DELAY: i.ForTask(task=task, input=i.ShutdownDelayOver()),
@@ -211,6 +215,31 @@ class AllocRunner:
             Timer.MAX_RUN: i.RunTooLong(),
         }
         self.post(inputs[timer])
+
+    def _unchecked_containers(self) -> list[str]:
+        """The tasks that count as running only because their container engine has reported no exit."""
+        if self.core.spec.health is None or self.core.spec.health.needs_checks:
+            return []
+        containers = (task.name for task in self.placed.group.tasks if "image" in task.config)
+        return [name for name in containers if self.core.tasks[name].is_running]
+
+    async def _confirm_health(self, tasks: list[str], timer_ns: int) -> None:
+        """End `min_healthy_time` when the drivers confirm that these tasks run, unless the timer changes first."""
+        while True:
+            confirmed = [await self._confirm_running(task) for task in tasks]
+            if self.core.healthy_timer_ns != timer_ns:
+                return
+            if all(confirmed):
+                self.post(i.HealthyLongEnough())
+                return
+            await asyncio.sleep(_CONFIRM_AGAIN_S)
+
+    async def _confirm_running(self, task: str) -> bool:
+        try:
+            driver, id_ = self._driver_of(task)
+            return await driver.confirm_running(id_)
+        except (DriverError, EncampError, TimeoutError):
+            return False
 
     # main loop
 

@@ -1,0 +1,48 @@
+"""A container engine that hangs reports no exits, so its silence proves nothing."""
+
+import os
+import signal
+from contextlib import closing
+
+import pytest
+
+from tests.support.engine import api, private_engine
+from tests.support.images import BUSYBOX
+
+__all__ = ["private_engine"]
+pytestmark = [pytest.mark.docker, pytest.mark.root]
+
+JOB = """
+job "idle" {
+  group "idle" {
+    update { min_healthy_time = "1s" }
+    restart { delay = "%s" }
+    task "sleep" {
+      driver = "docker"
+      config {
+        image = "%s"
+        init  = true
+        args  = ["sleep", "999"]
+      }
+    }
+  }
+}
+"""
+
+
+def test_a_container_that_has_died_meanwhile_does_not_become_healthy(private_engine, make_agent):
+    agent = make_agent(
+        f'plugin "docker" {{\n config {{ endpoint = "{private_engine.endpoint}" }}\n}}'
+    ).start()
+    agent.run("job", "run", agent.job(JOB % ("2s", BUSYBOX)), limit_s=90)
+    with closing(api(private_engine.endpoint)) as client:
+        [container] = client.containers()
+        pid = client.inspect_container(container)["State"]["Pid"]
+    # an update in place, after which the health is judged again
+    update = agent.job(JOB % ("1s", BUSYBOX))
+    private_engine.signal(signal.SIGSTOP)
+    try:
+        os.kill(pid, signal.SIGKILL)
+        assert agent.run("job", "run", "-timeout", "4s", update, check=False).returncode != 0
+    finally:
+        private_engine.signal(signal.SIGCONT)
