@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from daemon.api import catalog as api
+from plugins.driver import ExitResult
 from tests.sim.mixed.applications import Application, as_system_job, service_job
 from tests.sim.mixed.story import story
 from tests.sim.test_routed_system_jobs import begin_as_system_job
@@ -52,6 +53,19 @@ async def test_a_deployment_fails_and_reverts_if_the_instance_does_not_recover(u
     assert "has not recovered within its healthy_deadline of 60 s; reverting" in failed.status_description
     await user.until_deployed()
     assert len(user.reached()) == 2
+
+
+@pytest.mark.parametrize(("crashes", "status"), [(1, "successful"), (5, "failed")])
+@story(SHOP)
+async def test_an_instance_that_works_only_between_its_crashes_fails_the_deployment(user, crashes, status):
+    first, deployment_id = await break_an_updated_instance(user)
+    for _ in range(crashes):
+        for task in user.tasks:
+            if task.config.alloc_id == first.config.alloc_id:
+                task.end(ExitResult(exit_code=1))
+        await asyncio.sleep(28)
+    await asyncio.sleep(10)
+    assert (await deployment_of(user, deployment_id)).status == status
 
 
 @story(SHOP)

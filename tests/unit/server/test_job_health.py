@@ -271,6 +271,7 @@ async def test_failing_checks_count(kit):
     checked = {
         "networks": (Network(dynamic_ports=(Port(label="http"),)),),
         "services": (Service(name="web", port_label="http", checks=(check,)),),
+        "update": UpdateStrategy(health_check="task_states"),
     }
     await deployed(kit, node, make_job(count=2, group=checked))
 

@@ -314,7 +314,8 @@ class DeploymentController(Controller):
         is_ready = isinstance(effect, Promote) or (effect is None and row.may_succeed)
         found = regressions(self._context.state, row, clock.now_ns()) if is_ready else []
         if not found:
-            self._regressed_since_s.pop(row.id, None)
+            if self._regressed_since_s.pop(row.id, None) is not None:
+                self._note_progress(row.id, self._context.state.index)
             return effect
         since_s = self._regressed_since_s.setdefault(row.id, clock.mono_s())
         self._soon.add(row.id)

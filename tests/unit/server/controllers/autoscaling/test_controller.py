@@ -127,6 +127,8 @@ async def test_requests_are_summed_and_a_silent_ingress_node_holds_the_count_unt
     monkeypatch.setattr(RouteController, "nodes", lambda _: [(site.node, each) for each in reports])
     monkeypatch.setattr(RouteController, "is_approved", lambda *_: True)
     group = '\nnetwork {\nport "p" {}\n}\nservice {\nport = "p"\nroute { host = "shop.example.com" }\n}'
+    # this node reports no checks
+    group += '\nupdate { health_check = "task_states" }'
     await site.run(scaling=TARGET.replace("cpu", "requests"), group=group)
     assert await site.load(0) == 6
     for missing in (None, IngressReport()):
