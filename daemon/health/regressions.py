@@ -1,4 +1,4 @@
-"""Finds the instances of a deployment that were judged healthy, but are not available now. Pure.
+"""Finds the instances of a deployment that have their verdict, but are not available now. Pure.
 
 Theory: a node's verdict is final, so the counters of a deployment describe the past. Before a deployment succeeds or
 promotes itself, it must also be true that its instances work now.
@@ -37,7 +37,9 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
         return []
     counted: defaultdict[str, list[Allocation]] = defaultdict(list)
     for alloc in state.alloc_outlines(*job.key):
-        if alloc.deployment_id == deployment.id and alloc.is_healthy and not alloc.terminal:
+        # the replacement of a drained allocation can complete the counters in place of an unhealthy one
+        is_judged = alloc.is_healthy or alloc.is_unhealthy
+        if alloc.deployment_id == deployment.id and is_judged and not alloc.terminal:
             counted[alloc.task_group].append(alloc)
     found = []
     for group in job.task_groups:

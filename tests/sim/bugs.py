@@ -22,6 +22,7 @@ from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import deltas, view
+from daemon.health.availability import Assessor
 from daemon.health.budget import Budget
 from daemon.health.census import Census
 from daemon.model.plan import PlanResult
@@ -285,6 +286,15 @@ BUGS = {
         40,
         "mixed_alone",
         first_seed=117,
+    ),
+    "trust the first verdict": Bug(
+        Assessor,
+        "unavailable",
+        lambda real: lambda *_: [],
+        "false-success",
+        100,
+        "mixed_alone",
+        first_seed=75,
     ),
     "store no snapshot": Bug(
         volume_rules, "backup_steps", _no_snapshot, "incomplete-backup", 20, "mixed_alone"

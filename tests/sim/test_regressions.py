@@ -36,7 +36,7 @@ async def test_a_deployment_waits_until_the_instance_recovers(user):
     first, deployment_id = await break_an_updated_instance(user)
     assert (await deployment_of(user, deployment_id)).status == "running"
     why = await user.why()
-    assert "was healthy, but is not available now" in why.waits[0]
+    assert "which is not available" in why.waits[0]
     assert why.groups[0].unavailable == 1
     first.resume()
     await asyncio.sleep(10)

@@ -15,6 +15,10 @@ def test_a_seed_still_shows_its_known_failures(plan, seed):
     assert not gone, f"if these are fixed, delete them from tests/known_failures.toml: {gone}"
 
 
+def test_the_replacement_of_a_drained_instance_does_not_make_up_for_an_unhealthy_one():
+    check(12, "mixed_alone")
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(1000, 1030))
 @pytest.mark.parametrize("plan", ["mixed", "mixed_alone"])

@@ -40,6 +40,15 @@ class Records:
             return None
         return job.task_groups[0]
 
+    def successful_deployment(self, job_id):
+        """The id of the job's latest deployment, if it has succeeded."""
+        deployment = self._state.latest_deployment("default", job_id) if self._state else None
+        return deployment.id if deployment and deployment.status == "successful" else None
+
+    def deployment_of(self, task):
+        alloc = self._alloc(task)
+        return alloc and alloc.deployment_id
+
     def is_canary(self, task):
         alloc = self._alloc(task)
         return bool(alloc and alloc.deployment_status and alloc.deployment_status.canary)

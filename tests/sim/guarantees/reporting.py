@@ -51,7 +51,9 @@ class ReportingChecker:
         self._shown_in_outage = defaultdict(Counter)
         #: open alert -> when it last had a cause.
         self._justified_s = {}
+        self._successful_deployments = set()
         observer.on_sample.append(self._sample)
+        observer.on_sample.append(self._check_deployments)
         receiver.on_alert.append(self._check_cause)
 
     @property
@@ -93,6 +95,22 @@ class ReportingChecker:
                 self._report_outage("unreported-outage", subject, "nobody was told", usual_health)
         for alert in alerts:
             self._check_recovery(alert)
+
+    def _check_deployments(self):
+        """None succeeds while one of its instances has been hanging for long enough to be noticed."""
+        observer = self._observer
+        records = observer.records
+        for job_id in observer.services:
+            deployment_id = records.successful_deployment(job_id)
+            if deployment_id is None or deployment_id in self._successful_deployments:
+                continue
+            self._successful_deployments.add(deployment_id)
+            for task in observer.running(job_id):
+                is_counted = records.deployment_of(task) == deployment_id and records.is_wanted(task)
+                is_noticeable = task.hangs and task.responded_until_s < observer.now_s - NOTICE_S
+                if is_counted and is_noticeable and observer.is_calm and not records.is_withdrawn(task):
+                    message = f"its deployment succeeds although {task} hangs"
+                    observer.report(2, "false-success", job_id, message, since_s=observer.now_s, during=())
 
     def _note_obstacles(self):
         observer = self._observer

@@ -6,6 +6,7 @@ Together with the disruption budget, this means that planned work fails no reque
 from __future__ import annotations
 
 from tests.sim.guarantees.observer import MACHINES, NOTICE_S
+from tests.sim.guarantees.timeline import CLUSTER
 
 #: how long a route may lack an instance that responds: a restart takes it out for its `shutdown_delay` first.
 _UPDATE_S = 5.0
@@ -137,12 +138,21 @@ class TrafficChecker:
             self._interrupted.add(task)
         return task in self._interrupted
 
+    def _has_lost_its_quota(self, task):
+        """Its node has returned, but the quota was lowered meanwhile, so the lost allocation cannot continue."""
+        observer = self._observer
+        if observer.records.is_wanted(task):
+            return False
+        node = next(node for node in observer.cluster.nodes if node.machine is task.machine)
+        return observer.records.is_ready(node) and observer.timeline.is_in_progress("quota", CLUSTER)
+
     def _known_instances(self, job_id):
         """The serving instances that every ingress node has had the chance to learn of, and that are not leaving."""
         observer = self._observer
         known = []
         for task in observer.serving(job_id):
             is_established = task.responds_from_s < observer.last_calm_s - NOTICE_S
-            if is_established and not observer.records.is_dismissed(task) and not self._is_half_stopped(task):
+            is_leaving = observer.records.is_dismissed(task) or self._has_lost_its_quota(task)
+            if is_established and not is_leaving and not self._is_half_stopped(task):
                 known.append(task)
         return known

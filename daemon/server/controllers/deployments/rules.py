@@ -234,7 +234,7 @@ def lasting_regression(row: Deployment, found: Iterable[Regression], waited_s: f
         limit_s = each.healthy_deadline_ns / NS_PER_S
         if waited_s >= limit_s:
             words = (
-                f"group {each.group!r}: allocation {each.alloc_id[:8]} has become unavailable, and has not recovered "
+                f"group {each.group!r}: allocation {each.alloc_id[:8]} is unavailable, and has not recovered "
                 f"within its healthy_deadline of {limit_s:g} s"
             )
             return Fail(words, row.task_groups[each.group].auto_revert)

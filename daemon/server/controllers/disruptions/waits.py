@@ -67,8 +67,8 @@ class Wait(NamedTuple):
             return f'The drain of group "{self.group}" waits while the volume "{volume}" of its job moves.'
         if self.disruption is Disruption.DEPLOYMENT and (short := self._regressed_alloc(state, now_ns)[:8]):
             return (
-                f'The deployment waits for allocation {short} of group "{self.group}", which was healthy, but is not '
-                f"available now; see `encamp alloc status {short}`."
+                f'The deployment waits for allocation {short} of group "{self.group}", which is not '
+                f"available; see `encamp alloc status {short}`."
             )
         advice = _OVERRIDES[self.disruption]
         deployment = state.latest_deployment(*self.job.key)
