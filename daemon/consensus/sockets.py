@@ -39,6 +39,10 @@ QUEUED_MAX = 256
 QUICK_MS = 1_500
 #: the same for the connection with large messages: the largest entry takes this long at 2 Mbit/s.
 SLOW_MS = 90_000
+#: milliseconds after which a connection attempt, or a connection with unacknowledged data, begins anew. The kernel
+#: would retry less and less often, and so notice the end of a partition up to a minute late.
+_CONNECT_MS = 4_000
+_UNACKNOWLEDGED_MS = 10_000
 #: seconds without a connection after which the next of the servers' keys is tried, during a rotation of keys.
 KEY_S = 0.5
 
@@ -155,6 +159,8 @@ class RaftSockets:
             connect(socket, self._credentials, number)
         # do not queue messages for a server that is not connected
         socket.setsockopt(zmq.IMMEDIATE, 1)
+        socket.setsockopt(zmq.CONNECT_TIMEOUT, _CONNECT_MS)
+        socket.setsockopt(zmq.TCP_MAXRT, _UNACKNOWLEDGED_MS)
         socket.connect(endpoint(socket, f"tcp://{address}"))
         return socket
 

@@ -65,3 +65,12 @@ def test_nodes_find_a_bare_majority_after_a_long_outage(site):
     wait_for("a leader", lambda: site.leader(lost), 60, site.told)
     all_stay_up(site, 2 * FAILOVER_MAX_S + EXPIRY_S + BEAT_S)
     assert lost not in map(site.server_of, site.cluster.nodes)
+
+
+def test_a_server_returns_soon_after_a_long_partition(site):
+    lost = site.followers()[0]
+    part(site, lost)
+    # by then, the kernel would try to connect only once in a minute
+    all_stay_up(site, 75)
+    site.net.heal()
+    wait_for("the server to follow the leader", site.is_whole, 20, site.told)
