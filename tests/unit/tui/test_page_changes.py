@@ -133,6 +133,8 @@ def test_the_exit_code_says_whether_the_ui_crashed(on_mount, code, monkeypatch, 
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         monkeypatch.setattr(stream, "isatty", lambda: True)
     monkeypatch.setattr("gc.freeze", lambda: None)
+    # the command would end this process if a connection is still closing
+    monkeypatch.setattr("os._exit", lambda code: None)
     monkeypatch.setattr(Tui, "on_mount", on_mount)
     monkeypatch.setattr(Tui, "run", lambda app: asyncio.run(app.run_async(headless=True)))
     assert main(["tui"]) == code
