@@ -182,7 +182,8 @@ def test_a_failure_and_its_recovery_across_an_outage_and_a_failover(receivers, t
         until("the recovery", lambda: min(len(receivers.hooks), len(receivers.mails)) > 1)
         assert f"server {leader} is down" in cluster.run("alerts", server=other).stdout
         assert "hush" not in logs(cluster)
-    titles = ["[encamp] job web has failed", "[encamp] Resolved: job web has failed"]
+    summary = "job web has failed: 0 of 1 instance available"
+    titles = [f"[encamp] {summary}", f"[encamp] Resolved: {summary}"]
     assert (
         [each["title"] for each in receivers.hooks] == [each["Subject"] for each in receivers.mails] == titles
     )
