@@ -123,6 +123,8 @@ class Assessor:
             # nothing can replace an instance on a silent node
             wanted = sum(status is not Availability.SUSPECTED for status in instances.values())
             wanted += len(vacant_nodes(self._state, self._job, self._group, allocs, self._now_ns))
+        # after `wanted` is known, because most of these nodes are only late
+        instances |= dict.fromkeys(self._overdue(allocs, instances), Availability.SUSPECTED)
         absent_ingress = self._restarting_ingress() if self._is_routed else ""
         if absent_ingress:
             instances |= {
@@ -134,6 +136,17 @@ class Assessor:
             absent_ingress=absent_ingress,
             handing_over=self._handing_over(allocs),
         )
+
+    def _overdue(self, allocs: list[Allocation], instances: dict[str, Availability]) -> list[str]:
+        """The available instances on which planned work must not rely, because their machines may have just failed."""
+        overdue = self._state.overdue_nodes
+        if not overdue or self._purpose is Purpose.HEALTH:
+            return []
+        return [
+            alloc.id
+            for alloc in allocs
+            if alloc.node_id in overdue and instances.get(alloc.id) is Availability.AVAILABLE
+        ]
 
     def _handing_over(self, allocs: list[Allocation]) -> tuple[str, ...]:
         # a deployment has its own rule for them, and ends the handover

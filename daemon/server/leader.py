@@ -177,6 +177,7 @@ class Leader:
         """Stop all services. Commands that are already on their way to the log may still take effect."""
         await self._scope.close()
         self._context.state.unheard_nodes = frozenset()
+        self._context.state.overdue_nodes = frozenset()
         self._context.state.hanging_allocs = frozenset()
         await self.evaluation.close()
 

@@ -64,6 +64,8 @@ class State:
         self._tables = tables or Tables()
         #: not replicated, so no log entry may read it: silent nodes that this leader spares after an outage.
         self.unheard_nodes: frozenset[str] = frozenset()
+        #: not replicated either: nodes whose heartbeat is overdue, although they are not down yet.
+        self.overdue_nodes: frozenset[str] = frozenset()
         #: not replicated either: allocations that pass their checks, but respond to no request of their routes.
         self.hanging_allocs: frozenset[str] = frozenset()
 

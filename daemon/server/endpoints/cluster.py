@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable
 
+from daemon.aio.scope import Scope
 from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.consensus.raft.members import ChangeKind, MemberChange
@@ -12,6 +14,7 @@ from daemon.consensus.raft.messages import InstallSnapshot, decode_message
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.server import REJOIN_ADVICE
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.rpc.timeouts import LOST_S
 from daemon.server.cluster.bootstrap import Bootstrap
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
@@ -89,4 +92,18 @@ class ClusterEndpoints:
     @handles(api.WORKER_LEND)
     async def lend(self, request: api.WorkerLendRequest, call: Call) -> None:
         """Let another server's worker evaluate for this leader."""
-        await self._leader().evaluation.pool.borrow(require(request.name, "the worker's name"), call.stream)
+        name = require(request.name, "the worker's name")
+        pool = self._leader().evaluation.pool
+        async with Scope("borrowed worker") as scope:
+            borrowing = scope.spawn(pool.borrow(name, call.stream), "stream")
+            # after a power loss, the stream would stay open until the machine's own work is long due elsewhere
+            while not (await asyncio.wait([borrowing], timeout=LOST_S / 2))[0]:
+                if self._is_silent(name.partition("/")[0]):
+                    pool.on_ended(name, f"the server of the borrowed worker {name} is silent")
+                    return
+
+    def _is_silent(self, id_prefix: str) -> bool:
+        return any(
+            member.id.startswith(id_prefix) and (member.last_contact_s or 0.0) > LOST_S
+            for member in self._log.members()
+        )

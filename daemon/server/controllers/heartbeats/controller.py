@@ -70,6 +70,7 @@ class HeartbeatController(Controller):
         living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
         grace_s = max(grace_s, self._settings.failover_heartbeat_ttl_s - self.heartbeats.expiry_s)
         self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
+        state.overdue_nodes = frozenset(self.heartbeats.unconfirmed)
 
     def subscriptions(self) -> list[Subscription]:
         return [on_nodes(self._observe_nodes)]
@@ -152,6 +153,7 @@ class HeartbeatController(Controller):
         state = self._context.state
         if (unheard := frozenset(beats.spared(now_s))) != state.unheard_nodes:
             state.unheard_nodes = unheard
+        state.overdue_nodes = beats.overdue(now_s)
         reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
         await self._mark_all(beats.expired(now_s), reason)
         reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"

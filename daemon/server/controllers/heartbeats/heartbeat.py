@@ -11,8 +11,12 @@ counts is the interval that the node was told. A node whose connection has ended
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from itertools import takewhile
 
 from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, beat_interval_s
+
+#: the share of `heartbeat_grace` after which planned work ceases to rely on a node: a second by default.
+_OVERDUE_SHARE = 1 / 7
 
 
 class Heartbeats:
@@ -94,6 +98,13 @@ class Heartbeats:
     def spared(self, now_s: float) -> Collection[str]:
         """A view of the nodes that would be down by now without their grace."""
         return self._awaited.keys() if now_s - self._started_s > self.silence_s else ()
+
+    def overdue(self, now_s: float) -> frozenset[str]:
+        """The nodes that have missed a heartbeat or lost their connection, or that this leader has yet to hear."""
+        grace_s = self.expiry_s - self._beat_s
+        limit_s = now_s - self._credit_s - self._beat_s - grace_s * _OVERDUE_SHARE
+        late = takewhile(lambda node_id: self._seen[node_id] < limit_s, self._seen)
+        return frozenset(late).union(self._left, self.unconfirmed)
 
     def not_back(self, now_s: float) -> list[str]:
         """Like `expired`, for nodes that have lost their connection, and have not returned."""
