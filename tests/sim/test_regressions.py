@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from daemon.api import catalog as api
 from plugins.driver import ExitResult
@@ -111,3 +112,24 @@ async def test_canaries_promote_themselves_only_while_all_of_them_work(user, rec
         early.resume()
     await user.until_deployed("successful" if recovers else "failed")
     assert user.fewest == 2
+
+
+@story(SHOP)
+async def test_a_server_that_exits_with_0_at_once_does_not_replace_all_instances(user):
+    def version(release):
+        job = service_job(replace(SHOP, release=release))
+        return structs.replace(job, task_groups=(structs.replace(job.task_groups[0], may_complete=True),))
+
+    await user.run_job(version(1))
+    await user.until_deployed()
+    await user.run_job(version(2))
+    seen = set(user.tasks)
+    for _ in range(2):
+        await user.until(lambda: set(user.tasks) - seen)
+        deployment = await user.latest_deployment(SHOP)
+        [new] = set(user.tasks) - seen
+        new.end(ExitResult())
+    await asyncio.sleep(5)
+    assert "reverting" in (await deployment_of(user, deployment.id)).status_description
+    await user.until_deployed()
+    assert (user.fewest, len(user.reached())) == (1, 2)

@@ -173,7 +173,10 @@ class HealthJudge(Struct):
     def _success(self, current: Sequence[Allocation]) -> Verdict:
         count = sum(not each.client_terminal for each in current)
         what = "all its allocations are healthy" if count != 1 else "its allocation is healthy"
-        text = f"{count} running, {what}" if count else "no allocations were requested"
+        if count:
+            text = f"{count} running, {what}"
+        else:
+            text = "none running, all have completed" if current else "no allocations were requested"
         return Verdict(Outcome.HEALTHY, f'Job "{self.job.id}" is up: {text}')
 
     def _is_healthy(self, now_s: float, alloc: Allocation, group: TaskGroup) -> bool:

@@ -483,7 +483,12 @@ class AllocCore:
             return
         is_completion_healthy = health.must_complete or health.may_complete
         if is_completion_healthy and has_completed(self.record, self.tasks.values()):
-            self._set(healthy=True, healthy_at_ns=now_ns)
+            if health.must_serve:
+                reason = "It has a port or a route, but has exited before it was healthy"
+                self._set(failed=True, description=reason)
+                self._unhealthy(now_ns, reason)
+            else:
+                self._set(healthy=True, healthy_at_ns=now_ns)
         self._update_healthy_timer(health.min_healthy_ns, effects)
 
     def _update_healthy_timer(self, min_healthy_ns: int, effects: list[Effect]) -> None:

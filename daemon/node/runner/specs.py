@@ -79,6 +79,8 @@ class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
     must_complete: bool = False
     #: it is healthy in both cases.
     may_complete: bool = False
+    #: clients expect it to run, so it fails if it completes before it was healthy.
+    must_serve: bool = False
 
 
 class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -185,6 +187,10 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
     )
 
 
+def _has_clients(group: TaskGroup) -> bool:
+    return bool(group.routed) or any(each.reserved_ports or each.dynamic_ports for each in group.networks)
+
+
 def alloc_spec(
     alloc: Allocation, job: Job, group: TaskGroup, *, max_kill_timeout_ns: int | None
 ) -> AllocSpec:
@@ -198,6 +204,7 @@ def alloc_spec(
             needs_checks=rules.health_check == "checks" and group.has_checks,
             must_complete=group.once,
             may_complete=group.may_complete,
+            must_serve=group.may_complete and bool(alloc.deployment_id) and _has_clients(group),
         )
     drains_requests = _drains_requests(group) or any(map(_drains_requests, group.tasks))
     return AllocSpec(

@@ -110,7 +110,7 @@ class DeploymentController(Controller):
             if before is not None and _healthy_count(after) > _healthy_count(before):
                 self._note_progress(after.id, self._context.state.index, is_last=_are_all_healthy(after))
             self._watch_deadline(after)
-            if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
+            if after.id in self._failed or after.may_succeed or may_act(after, self._context.clock.now_ns()):
                 self._check_soon(after.id)
 
     def _observe_allocs(self, allocs: Changed[Allocation]) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
 from daemon.model.tasks import EventType
 
@@ -20,8 +21,10 @@ SAME_BEFORE_REVERT, SAME = 2, 3
 def fail_fast_reason(
     alloc: Allocation, group: TaskGroup | None, others: Mapping[str, Allocation], *, reverts: bool
 ) -> str:
-    """Why a never healthy allocation ends its deployment; "": it does not. `others`: of the same deployment, by id."""
-    if reverts and (name := _used_up(alloc, group)):
+    """Why an allocation ends its deployment; "": it does not. `others`: of the same deployment, by id."""
+    # the restarts of a healthy allocation may be older than the deployment, or the fault of its node
+    was_healthy = alloc.deployment_status is not None and alloc.deployment_status.healthy
+    if reverts and not was_healthy and (name := _used_up(alloc, group)):
         return (
             f"task {name!r} of allocation {alloc.id[:8]} has used up its restarts: {_last_cause(alloc, name)}"
         )
@@ -58,8 +61,10 @@ def _failures_needed(name: str, group: TaskGroup | None) -> float:
 
 
 def _ends(alloc: Allocation) -> dict[str, tuple[str, int, int]]:
-    """How its failed tasks ended."""
+    """How its failed tasks ended; all tasks, if it has failed because they exited too soon."""
     ends = {name: state.last_end for name, state in alloc.task_states.items() if state.failed}
+    if not ends and alloc.client_status is ClientStatus.FAILED:
+        ends = {name: state.last_end for name, state in alloc.task_states.items()}
     return {name: (end.type, end.exit_code, end.signal) for name, end in ends.items() if end is not None}
 
 

@@ -7,7 +7,7 @@ clock: it expires whether or not the allocations report.
 Allocations that are unhealthy or have failed are replaced as long as their group's reschedule policy allows it. The
 deployment ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
 deadline, or when tasks keep failing (fail_fast.py). An allocation that was healthy before it failed only needs a
-replacement: the deployment continues.
+replacement: the deployment continues, unless its replacements fail in the same way.
 """
 
 from __future__ import annotations
@@ -147,7 +147,7 @@ def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> F
     known = {alloc.id: alloc for alloc in allocs}
     for alloc in allocs:
         group = row.task_groups.get(alloc.task_group)
-        if group is None or _healthy(alloc) or alloc.server_terminal or alloc.next_allocation:
+        if group is None or alloc.server_terminal or alloc.next_allocation:
             continue
         spec = job.group(alloc.task_group) if job is not None else None
         if why := fail_fast_reason(alloc, spec, known, reverts=group.auto_revert):

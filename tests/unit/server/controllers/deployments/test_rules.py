@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.base import NS_PER_S
@@ -138,7 +139,7 @@ def test_what_is_being_replaced_is_not_asked_for_again(facts):
     assert judge(bad, job(), [alloc(0, False, **facts)], NOW) is None
 
 
-def test_what_was_healthy_and_failed_later_is_replaced_and_never_ends_the_rollout():
+def test_what_was_healthy_and_failed_later_is_replaced():
     late = [alloc(0, True, client_status=ClientStatus.FAILED)]
     assert judge(rollout(), job(), late, NOW) == Replace(("a0",))
     assert judge(rollout(), job(None), late, NOW) == Replace(("a0",))
@@ -159,6 +160,10 @@ def crashed(
     )  # fmt: skip
 
 
+def once_healthy(failed):
+    return replace(failed, deployment_status=replace(failed.deployment_status, healthy=True))
+
+
 REPLACED = {"next_allocation": "x"}
 
 
@@ -172,6 +177,8 @@ REPLACED = {"next_allocation": "x"}
         (True, [crashed(0, 7, **REPLACED), crashed(1)], ""),
         (False, [crashed(0, **REPLACED), crashed(1)], ""),
         (False, [crashed(0, **REPLACED), crashed(1, **REPLACED), crashed(2)], "3 allocations in a row"),
+        (True, [once_healthy(crashed(0, restarts=2))], ""),
+        (True, [once_healthy(crashed(0, **REPLACED)), once_healthy(crashed(1))], "2 allocations in a row"),
         # its policy is to wait and go on: it counts when it has to wait
         (True, [crashed(0, restarts=3, failed=False)], "has used up its restarts"),
         (True, [crashed(0, restarts=2, failed=False)], ""),
