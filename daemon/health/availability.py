@@ -123,8 +123,8 @@ class Assessor:
             # nothing can replace an instance on a silent node
             wanted = sum(status is not Availability.SUSPECTED for status in instances.values())
             wanted += len(vacant_nodes(self._state, self._job, self._group, allocs, self._now_ns))
-        # after `wanted` is known, because most of these nodes are only late
-        instances |= dict.fromkeys(self._overdue(allocs, instances), Availability.SUSPECTED)
+        # most of these nodes are only late, so their instances keep the protection of those that serve
+        instances |= dict.fromkeys(self._overdue(allocs, instances), Availability.SETTLING)
         absent_ingress = self._restarting_ingress() if self._is_routed else ""
         if absent_ingress:
             instances |= {
