@@ -7,6 +7,7 @@ import pytest
 from msgspec import structs
 
 from daemon.api import catalog as api
+from daemon.model.policies import ReschedulePolicy, RestartPolicy
 from plugins.driver import ExitResult
 from tests.sim.mixed.applications import Application, as_system_job, service_job
 from tests.sim.mixed.story import story
@@ -133,3 +134,21 @@ async def test_a_server_that_exits_with_0_at_once_does_not_replace_all_instances
     assert "reverting" in (await deployment_of(user, deployment.id)).status_description
     await user.until_deployed()
     assert (user.fewest, len(user.reached())) == (1, 2)
+
+
+@story(SHOP)
+async def test_a_deployment_fails_once_it_lacks_only_instances_that_nothing_replaces(user):
+    job = service_job(replace(SHOP, release=1, auto_revert=False))
+    group = structs.replace(
+        job.task_groups[0],
+        restart_policy=RestartPolicy(attempts=0),
+        reschedule_policy=ReschedulePolicy(unlimited=False, attempts=0),
+    )
+    old = user.tasks
+    await user.run_job(structs.replace(job, task_groups=(group,)))
+    await user.until_gone(old)
+    next(task for task in user.tasks if task.responds).end(ExitResult(exit_code=1))
+    await asyncio.sleep(5)
+    assert (await user.latest_deployment(SHOP)).status == "running"
+    await asyncio.sleep(20)
+    assert "allows no further replacement" in (await user.latest_deployment(SHOP)).status_description

@@ -7,6 +7,7 @@ Theory: it uses blocking queries, at most `POLL_S` long and at least `PAUSE_S` a
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -329,7 +330,8 @@ class Follower:
         left = [each for each in self.allocs if not each.client_terminal]
         shown = tuple(f'Allocation "{each.id[:8]}" is {each.client_status}' for each in left[:5])
         text = f'Job "{job_id}" is not {wanted} after {span(limit_s)}'
-        return self.end(Verdict(Outcome.TIMED_OUT, text, shown))
+        advice = f"`encamp job why {shlex.quote(job_id)}` shows more."
+        return self.end(Verdict(Outcome.TIMED_OUT, text, (*shown, advice)))
 
 
 def evaluation(session: Session, eval_id: str, namespace: str, *, verbose: bool = False) -> Verdict:

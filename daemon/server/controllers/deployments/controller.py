@@ -30,6 +30,7 @@ from daemon.server.controllers.deployments.rules import (
     Fail,
     Promote,
     Replace,
+    failed_for_good,
     hanging_canary,
     is_due,
     judge,
@@ -303,7 +304,7 @@ class DeploymentController(Controller):
         effect = judge(row, job, allocs, self._context.clock.now_ns())
         if isinstance(effect, Promote):
             effect = hanging_canary(row, state.hanging_allocs) or effect
-        if effect is None:
+        if effect is None and not failed_for_good(job, allocs):
             self._failed.discard(row.id)
             self._no_action_at_index[row.id] = row.modify_index
         return self._unless_regressed(row, effect)

@@ -7,11 +7,13 @@ clock: it expires whether or not the allocations report.
 Allocations that are unhealthy or have failed are replaced as long as their group's reschedule policy allows it. The
 deployment ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
 deadline, or when tasks keep failing (fail_fast.py). An allocation that was healthy before it failed only needs a
-replacement: the deployment continues, unless its replacements fail in the same way.
+replacement: the deployment continues, unless its replacements fail in the same way. If it gets none, the deployment
+fails when the rest is done.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -21,7 +23,7 @@ from daemon.health.regressions import Regression
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment, GroupDeployment
-from daemon.model.enums import ClientStatus, DeploymentStatus
+from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.reschedule import due_at_ns
@@ -59,6 +61,7 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
     failed = (
         _unreplaceable_failure(row, job, mine)
         or _fails_fast(row, job, mine)
+        or _cannot_complete(row, job, mine)
         or _deadline_failure(row, mine, now_ns)
     )
     if failed is not None:
@@ -153,6 +156,37 @@ def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> F
         if why := fail_fast_reason(alloc, spec, known, reverts=group.auto_revert):
             return Fail(f"group {alloc.task_group!r}: {why}", group.auto_revert)
     return None
+
+
+def failed_for_good(job: Job | None, allocs: list[Allocation]) -> list[Allocation]:
+    """Those that were healthy, have failed, and get no replacement from their reschedule policy."""
+    found = []
+    for alloc in allocs:
+        if job is None or not (_healthy(alloc) and _in_trouble(alloc)):
+            continue
+        group = job.group(alloc.task_group)
+        if group is None or group.reschedule_policy is None or alloc.desired_transition.force_reschedule:
+            continue
+        if due_at_ns(alloc, group.reschedule_policy) is None:
+            found.append(alloc)
+    return found
+
+
+def _cannot_complete(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+    """The failure for a deployment that lacks only allocations which have failed for good."""
+    if row.status != DeploymentStatus.RUNNING or job is None or job.type is not JobType.SERVICE:
+        return None
+    lacking = {name: group.desired_total - group.healthy_allocs for name, group in row.task_groups.items()}
+    failed = [alloc for alloc in failed_for_good(job, allocs) if lacking.get(alloc.task_group, 0) > 0]
+    counts = Counter(alloc.task_group for alloc in failed)
+    if not failed or any(count > counts[name] for name, count in lacking.items()):
+        return None
+    alloc = failed[0]
+    words = (
+        f"group {alloc.task_group!r}: allocation {alloc.id[:8]} has failed{why_unhealthy([alloc])}, "
+        "and its reschedule policy allows no further replacement"
+    )
+    return Fail(words, any(row.task_groups[name].auto_revert for name in counts))
 
 
 def _deadline_failure(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
