@@ -226,10 +226,26 @@ class Assessor:
         if passing_since_ns is None or not self._runs(alloc, tasks):
             is_starting = self._is_starting(alloc, tasks, started_ns)
             return Availability.STARTING if is_starting else Availability.FAILING
+        if self._may_be_in_crash_loop(alloc):
+            return Availability.SETTLING
         since_ns = max(started_ns, passing_since_ns)
         if self._now_ns - since_ns >= self._rules.min_healthy_time_ns or _was_healthy_after(alloc, since_ns):
             return Availability.AVAILABLE
         return Availability.SETTLING
+
+    def _may_be_in_crash_loop(self, alloc: Allocation) -> bool:
+        """Whether an updated instance has just crashed after its verdict. Each run may outlast `min_healthy_time`."""
+        verdict = alloc.deployment_status
+        is_updated = self._purpose is Purpose.UPDATE and alloc.job_version == self._job.version
+        if not is_updated or verdict is None or not verdict.healthy:
+            return False
+        # a single crash must not use up the deadline
+        limit_ns = self._rules.healthy_deadline_ns // 2
+        return any(
+            self._now_ns < min(task.restarting_until_ns, task.started_at_ns + limit_ns)
+            for task in alloc.task_states.values()
+            if task.policy_restarts and task.last_restart_ns > verdict.timestamp_ns
+        )
 
     def _runs(self, alloc: Allocation, tasks: list[TaskState]) -> bool:
         if self._group.once and self._purpose is Purpose.MOVE:

@@ -27,7 +27,7 @@ _WORDS = {
     Availability.STOPPING: "being stopped",
     Availability.STARTING: "starting",
     Availability.SUSPECTED: "on a silent node",
-    Availability.SETTLING: "within min_healthy_time",
+    Availability.SETTLING: "not yet stable",
 }
 
 

@@ -57,31 +57,13 @@ def unavailable_allocs(
     state: State, job: Job, group: TaskGroup, allocs: list[Allocation], now_ns: int
 ) -> list[Allocation]:
     """Those of these live allocations that do not meet the conditions of the `update` block now."""
-    update = group.update or UpdateStrategy()
-    health_check = update.health_check
+    health_check = (group.update or UpdateStrategy()).health_check
     # the availability of a routed group always includes its checks
     follows_availability = health_check == "checks" or (health_check == "task_states" and not group.routed)
     if group.once or not allocs or not follows_availability:
         return []
     unavailable = Assessor(state, job, group, Purpose.UPDATE, now_ns).unavailable(allocs)
-    ids = {alloc.id for alloc in unavailable if not _is_paused(state.alloc(alloc.id) or alloc)}
-    restarting = filter(None, map(state.alloc, state.restarting(job.key, now_ns)))
-    ids.update(alloc.id for alloc in restarting if _has_just_crashed(alloc, update, now_ns))
-    return [alloc for alloc in allocs if alloc.id in ids]
-
-
-def _has_just_crashed(alloc: Allocation, update: UpdateStrategy, now_ns: int) -> bool:
-    """Whether it has crashed after its verdict. In a crash loop, each run may outlast `min_healthy_time`."""
-    verdict = alloc.deployment_status
-    if verdict is None or not verdict.healthy:
-        return False
-    for task in alloc.task_states.values():
-        if task.policy_restarts and task.last_restart_ns > verdict.timestamp_ns:
-            # a single crash must not use up the deadline
-            until_ns = min(task.restarting_until_ns, task.started_at_ns + update.healthy_deadline_ns // 2)
-            if now_ns < until_ns:
-                return True
-    return False
+    return [alloc for alloc in unavailable if not _is_paused(state.alloc(alloc.id) or alloc)]
 
 
 def _is_paused(alloc: Allocation) -> bool:

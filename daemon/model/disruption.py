@@ -16,7 +16,7 @@ class Availability(StrEnum):
 
     #: its main tasks run and its checks pass, and have done so for `min_healthy_time`.
     AVAILABLE = "available"
-    #: the same, but not yet for `min_healthy_time`, or its node's heartbeat is overdue.
+    #: the same, but not yet for `min_healthy_time`, or it has just crashed, or its node's heartbeat is overdue.
     SETTLING = "settling"
     #: it has not served since it was started, and its `healthy_deadline` has not passed.
     STARTING = "starting"

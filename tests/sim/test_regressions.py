@@ -152,3 +152,18 @@ async def test_a_deployment_fails_once_it_lacks_only_instances_that_nothing_repl
     assert (await user.latest_deployment(SHOP)).status == "running"
     await asyncio.sleep(20)
     assert "allows no further replacement" in (await user.latest_deployment(SHOP)).status_description
+
+
+@story(replace(SHOP, count=3, start_s=4))
+async def test_a_deployment_stops_no_further_instance_between_the_crashes_of_the_new_ones(user):
+    old = user.tasks
+    await user.deploy(user.app)
+    await asyncio.sleep(2)
+    deployment_id = (await user.latest_deployment(SHOP)).id
+    while (deployment := await deployment_of(user, deployment_id)).active:
+        for task in user.tasks:
+            if task not in old and user.observer.now_s > task.started_s + 14:
+                task.end(ExitResult(exit_code=1))
+        await asyncio.sleep(1)
+    assert deployment.status == "failed"
+    assert any(task.responds for task in old)
