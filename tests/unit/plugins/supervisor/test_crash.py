@@ -340,7 +340,8 @@ async def test_both_killed_is_said(tmp_path, witness):
 
 @pytest.mark.thorough
 async def test_ended_while_both_were_dead(tmp_path):
-    async with agent_below_init(tmp_path, "sleep 1000") as pids:
+    # without `exec`, the shell could fork after the processes were listed
+    async with agent_below_init(tmp_path, "exec sleep 1000") as pids:
         await kill_both(*pids, witness=True)
         for pid in processes_of(tmp_path):
             os.kill(pid, signal.SIGKILL)
