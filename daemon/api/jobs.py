@@ -256,7 +256,7 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     missing: int = 0
     #: of `running`: those that run in addition to the desired ones until they are promoted.
     canaries: int = 0
-    #: of `running`: those of the newest version that do not meet the `update` block's conditions of health now.
+    #: of `running`: those of the newest version that are not known to meet the `update` block's conditions now.
     unavailable: int = 0
     lines: tuple[str, ...] = ()
     metric: AllocMetric | None = None

@@ -64,7 +64,10 @@ def count_unavailable(state: State, job: Job, group: TaskGroup, allocs: list[All
         and alloc.client_status is ClientStatus.RUNNING
         and not alloc.terminal
     ]
-    return len(unavailable_allocs(state, job, group, running, now_ns))
+    ids = {alloc.id for alloc in unavailable_allocs(state, job, group, running, now_ns)}
+    deadlines = Deadlines(now_ns)
+    ids.update(alloc.id for alloc in running if why_in_doubt(state, alloc, group, deadlines))
+    return len(ids)
 
 
 def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:

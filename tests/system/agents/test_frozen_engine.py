@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 
 from tests.support.engine import api, private_engine
+from tests.support.harness import wait_for
 from tests.support.images import BUSYBOX
 
 __all__ = ["private_engine"]
@@ -30,11 +31,16 @@ job "idle" {
 """
 
 
-def test_a_container_that_has_died_meanwhile_does_not_become_healthy(private_engine, make_agent):
+@pytest.fixture
+def agent(private_engine, make_agent):
     agent = make_agent(
         f'plugin "docker" {{\n config {{ endpoint = "{private_engine.endpoint}" }}\n}}'
     ).start()
     agent.run("job", "run", agent.job(JOB % ("2s", BUSYBOX)), limit_s=90)
+    return agent
+
+
+def test_a_container_that_has_died_meanwhile_does_not_become_healthy(private_engine, agent):
     with closing(api(private_engine.endpoint)) as client:
         [container] = client.containers()
         pid = client.inspect_container(container)["State"]["Pid"]
@@ -44,5 +50,20 @@ def test_a_container_that_has_died_meanwhile_does_not_become_healthy(private_eng
     try:
         os.kill(pid, signal.SIGKILL)
         assert agent.run("job", "run", "-timeout", "4s", update, check=False).returncode != 0
+    finally:
+        private_engine.signal(signal.SIGCONT)
+
+
+def test_an_unchanged_job_is_not_up_while_its_engine_hangs(private_engine, agent):
+    private_engine.signal(signal.SIGSTOP)
+    try:
+        wait_for(
+            "the doubt",
+            lambda: "may not be working" in agent.run("job", "why", "idle", check=False).stdout,
+            90,
+        )
+        done = agent.run("job", "run", "-timeout", "3s", agent.job(JOB % ("2s", BUSYBOX)), check=False)
+        assert done.returncode == 1
+        assert "driver docker is unhealthy" in done.stdout
     finally:
         private_engine.signal(signal.SIGCONT)
