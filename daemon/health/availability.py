@@ -100,7 +100,7 @@ class Assessor:
         return availability
 
     def unavailable(self, allocs: list[Allocation]) -> list[Allocation]:
-        """Those of these live allocations whose own tasks or checks keep them from being available."""
+        """The live allocations whose own tasks or checks keep them from being available."""
         proven = set(self._proven(allocs))
         statuses = (Availability.FAILING, Availability.STARTING, Availability.SETTLING)
         return [alloc for alloc in allocs if alloc.id not in proven and self.of(alloc) in statuses]

@@ -56,7 +56,7 @@ def regressions(state: State, deployment: Deployment, now_ns: int) -> list[Regre
 def unavailable_allocs(
     state: State, job: Job, group: TaskGroup, allocs: list[Allocation], now_ns: int
 ) -> list[Allocation]:
-    """Those of these live allocations that do not meet the conditions of the `update` block now."""
+    """The live allocations that do not meet the conditions of the `update` block now."""
     health_check = (group.update or UpdateStrategy()).health_check
     # the availability of a routed group always includes its checks
     follows_availability = health_check == "checks" or (health_check == "task_states" and not group.routed)
