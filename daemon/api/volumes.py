@@ -61,8 +61,9 @@ class VolumeSummary(Wire, frozen=True, kw_only=True):
 
     volume: DynamicVolume
     node_name: str = ""
-    #: its node is down or gone; a new leader is still waiting for it.
+    #: its node is down or gone.
     is_lost: bool = False
+    #: a new leader is still waiting for its node or, if that is lost, for one that could take it.
     is_unheard: bool = False
     #: its node is down after a drain or an orderly shutdown, and so may only be rebooting.
     is_shut_down: bool = False

@@ -214,6 +214,15 @@ class VolumeEndpoints:
         # a node that is no longer watched is about to be marked as down
         return node.id in heartbeats.unconfirmed or node.id not in heartbeats
 
+    def _has_unheard_destination(self) -> bool:
+        """Whether a restore could choose a node that this leader knows only from the state."""
+        try:
+            unconfirmed = self._leader().nodes.heartbeats.unconfirmed
+        except NotLeader:
+            return False
+        nodes = map(self._context.state.node, unconfirmed)
+        return any(node is not None and node.ready for node in nodes)
+
     def _summary(self, volume: DynamicVolume) -> api.VolumeSummary:
         state = self._context.state
         node = state.node(volume.node_id)
@@ -227,7 +236,9 @@ class VolumeEndpoints:
             node_name=node.name if node else "",
             is_lost=node is None or node.lost,
             is_shut_down=node is not None and node.lost and node.is_drained,
-            is_unheard=node is not None and not node.lost and self._is_unheard(node),
+            is_unheard=self._has_unheard_destination()
+            if node is None or node.lost
+            else self._is_unheard(node),
             jobs=tuple(sorted(jobs)),
             writers=tuple(sorted(writers)),
         )

@@ -271,6 +271,25 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
 
 
 @pytest.mark.long
+def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
+    with running(place / "old", "127.0.143", nodes=2) as site:
+        with site:
+            site.deploy()
+            site.target(site.backups, 'snapshot_interval = "1h"')
+            site.backup_block("stop_tasks = true")
+            site.check()
+            saved = set(site.rows)
+            site.type("volume", "backup", "pg")
+        site.power_off(site.home())
+        site.hosts.call(site.leader(), api.NODE_PURGE, api.NodeWrite(node_id=site.volume().node_id))
+        site.type("operator", "snapshot", "save", str(place / "state.snap"))
+    with running(place / "new", "127.0.142", nodes=1, keys=site.cluster.keys) as new:
+        new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
+        new.type("volume", "restore", "-lost", "-force")
+        assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
+
+
+@pytest.mark.long
 def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place):
     with disk(place / "small", 2), running(place / "c", "127.0.138", nodes=1) as site, site:
         site.deploy()
