@@ -86,11 +86,13 @@ class ServerEndpoints:
         for info in self._pool():
             if info.record.id in known:
                 continue
+            # its last gossip may say that it leads
+            server = replace(health_of(info), leader=False)
             if info.cluster_id == self._log.cluster_id:
-                found.append(health_of(info))
+                found.append(server)
             elif info.cluster_id:
                 # a recovery has given this cluster a new id; the server cannot return, even if it is running
-                found.append(replace(health_of(info), status=FAILED))
+                found.append(replace(server, status=FAILED))
         return found
 
     @handles(api.SERVER_HEALTH)

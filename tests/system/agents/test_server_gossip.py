@@ -84,6 +84,14 @@ def test_removing_the_servers_that_a_recovery_has_abandoned_ends_their_alerts(cl
     cluster.start()
     wait_for("the cluster", lambda: cluster.voters() == set(cluster.servers), LONG_S, cluster.logs)
     lost = ("server2", "server3")
+
+    def leads() -> bool:
+        cluster.run("operator", "raft", "transfer-leadership", "server2")
+        members = cluster.read("server", "members", "-json") or ()
+        return any(each["Leader"] for each in members if each["Name"] == "server2")
+
+    # gossip keeps calling it the leader until it is found dead
+    wait_for("server2 to lead", leads, LONG_S, cluster.logs)
     for name in lost:
         cluster.servers[name].kill()
     wait_for("the recovery", lambda: cluster.run("operator", "recover", "-yes").returncode == 0, LONG_S)
