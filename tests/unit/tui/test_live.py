@@ -281,12 +281,13 @@ async def test_a_region_whose_servers_have_died_can_be_left(kit, tmp_path):
         await live.shows("leader first")
         # the user came here from the region `global`, and the server that the UI was started with is gone too
         await west.close()
+        # until the UI has noticed, a frame that is still on its way would overwrite the servers set below
+        await live.shows(" old: ")
         app.runner.settings.region = "west"
         app.stream.known = {
             "west": (),
             "global": (KnownServer(name="first", address=kit.address, status="alive"),),
         }
-        await live.shows(" old: ")
         await live.press("at")
         await live.shows("Regions")
         await live.press("enter")
