@@ -42,7 +42,7 @@ def with_failures(
         found.append(Failure(cause="lost", message="its node went down", last_ns=day_ns))
     elif states and (
         after.client_status == ClientStatus.FAILED
-        or mentions_failure(states, of_checks=_reads_checks(tables))
+        or mentions_failure(states, of_any_kind=_reads_all_events(tables))
     ):
         found += _of_tasks(tables, after, states)
     if not found or (job := tables.jobs.get((after.namespace, after.job_id))) is None:
@@ -77,8 +77,8 @@ def with_failures(
     )
 
 
-def _reads_checks(tables: Tables) -> bool:
-    """Older servers ignore the events of checks, and all servers must derive the same history."""
+def _reads_all_events(tables: Tables) -> bool:
+    """Older servers ignore the events of checks and some of setups, and all servers must derive the same history."""
     return tables.feature_level >= _RECENT_SINCE
 
 
@@ -116,14 +116,16 @@ def _of_tasks(tables: Tables, alloc: Allocation, states: bytes) -> Iterator[Fail
     for name, state in unpack_states(states).items():
         before = stored[name].events if name in stored else ()
         known = (
-            _known_by_kind(before, state.events) if _reads_checks(tables) else _known(before, state.events)
+            _known_by_kind(before, state.events)
+            if _reads_all_events(tables)
+            else _known(before, state.events)
         )
         begin = 0
         for at, event in enumerate(state.events):
             is_new_check_failure = (
                 event.type == EventType.CHECK_FAILING and (event.type, event.time_ns) not in known
             )
-            if is_new_check_failure and _reads_checks(tables):
+            if is_new_check_failure and _reads_all_events(tables):
                 message = event.lines[0][:_MESSAGE_CHARS]
                 yield Failure(cause="check", message=message, last_ns=day_ns(event.time_ns), task=name)
             is_end = event.type == EventType.TERMINATED or event.type in START_FAILURES

@@ -37,6 +37,7 @@ _RESTARTING = EventType.RESTARTING.encode()
 _RESTART = b"Restart"
 _MAX_RUN = EventType.MAX_RUN_DURATION.encode()
 _CHECK_FAILING = EventType.CHECK_FAILING.encode()
+_SETUP_FAILURE = EventType.SETUP_FAILURE.encode()
 _CHILD_OOM = CHILD_OOM.encode()
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
@@ -91,14 +92,17 @@ def mentions_restart(data: bytes) -> bool:
     return len(data) > _RESTART_BYTES_MIN and _RESTART in _inflated(data)
 
 
-def mentions_failure(data: bytes, *, of_checks: bool = False) -> bool:
-    """False when no restart policy and no limit has acted on any task, and, with `of_checks`, no check has failed."""
+def mentions_failure(data: bytes, *, of_any_kind: bool = False) -> bool:
+    """False when no restart policy and no limit has acted on any task.
+
+    With `of_any_kind`, failed checks and setups count too. A node may report the latter before the status is `failed`.
+    """
     text = _inflated(data) if len(data) > _RESTART_BYTES_MIN else b""
     return (
         _RESTARTING in text
         or _MAX_RUN in text
         or _CHILD_OOM in text
-        or (of_checks and _CHECK_FAILING in text)
+        or (of_any_kind and (_CHECK_FAILING in text or _SETUP_FAILURE in text))
     )
 
 
