@@ -167,3 +167,44 @@ async def test_a_deployment_stops_no_further_instance_between_the_crashes_of_the
         await asyncio.sleep(1)
     assert deployment.status == "failed"
     assert any(task.responds for task in old)
+
+
+@story(replace(SHOP, count=3, deadline_s=200))
+async def test_an_old_instance_that_fails_keeps_its_version_while_the_new_one_has_never_worked(user):
+    job = service_job(user.app)
+    group = structs.replace(job.task_groups[0], restart_policy=RestartPolicy(attempts=0))
+    await user.run_job(structs.replace(job, task_groups=(group,)))
+    await user.until_deployed()
+    await user.deploy(user.app, is_broken=True)
+    await asyncio.sleep(20)
+    user.reached()[0].end(ExitResult(exit_code=1))
+    await asyncio.sleep(40)
+    assert len(user.reached()) == 2
+
+
+@story(replace(SHOP, count=3, deadline_s=200))
+async def test_an_old_instance_that_is_lost_keeps_its_version_too(user):
+    await user.deploy(user.app, is_broken=True)
+    await asyncio.sleep(20)
+    ingress = user.cluster.nodes[0].machine
+    next(task for task in user.reached() if task.machine is not ingress).machine.kill(power_cut=True)
+    await asyncio.sleep(90)
+    assert len(user.reached()) == 2
+
+
+@story(replace(SHOP, auto_revert=False, deadline_s=20))
+async def test_a_retry_does_not_wait_for_the_restart_of_a_task_that_has_never_started(user):
+    job = service_job(replace(user.app, release=1))
+    [task] = job.task_groups[0].tasks
+    config = task.config | {"start_error": "no such image", "start_error_recoverable": True}
+    group = structs.replace(
+        job.task_groups[0],
+        tasks=(structs.replace(task, config=config),),
+        restart_policy=RestartPolicy(attempts=9),
+    )
+    job = structs.replace(job, task_groups=(structs.replace(group, count=1),))
+    await user.run_job(job)
+    await user.until_deployed("failed")
+    await user.run_job(job)
+    await asyncio.sleep(3)
+    assert (await user.latest_deployment(SHOP)).status == "running"

@@ -149,13 +149,16 @@ class Deployments:
             self.current, self.retried_id = latest, latest.retries
 
     def begins_anew(self, alloc: Allocation) -> bool:
-        """True when it failed in the deployment that is retried, or runs there and is unhealthy."""
+        """True when it failed in the deployment that is retried, or has been started there and is unhealthy."""
         if not self.retried_id or alloc.deployment_id != self.retried_id:
             return False
         sick = alloc.deployment_status is not None and alloc.deployment_status.healthy is False
-        return alloc.client_status == ClientStatus.FAILED or (
-            sick and alloc.client_status == ClientStatus.RUNNING
+        # any other that is pending may be in the middle of a long download
+        cannot_start = alloc.client_status == ClientStatus.PENDING and any(
+            task.restarts for task in alloc.task_states.values()
         )
+        was_started = alloc.client_status == ClientStatus.RUNNING or cannot_start
+        return alloc.client_status == ClientStatus.FAILED or (sick and was_started)
 
     def healthy_too_late(self, name: str, allocs: Iterable[Allocation]) -> list[Allocation]:
         """The allocations of a group that has become healthy after its deployment failed. The retry adopts them."""

@@ -8,6 +8,7 @@ from functools import cached_property
 
 from daemon.jobspec.updates import changes_checks, is_destructive
 from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import Sets, node_lost
@@ -39,7 +40,7 @@ class JobFacts:
             self.input.now_ns,
             self.input.evaluation.id,
             self.batch,
-            changed=lambda alloc: self.changed(alloc) or self.begins_anew(alloc),
+            changed=self._may_start_again,
             begins_anew=self.begins_anew,
         )
 
@@ -56,6 +57,23 @@ class JobFacts:
             old = self.versions.get(alloc.job_version)
             self._destructive[key] = is_destructive(old, self.job, alloc.task_group)
         return self._destructive[key]
+
+    def has_unproven_update(self, alloc: Allocation) -> bool:
+        """True when its version is stable, and the one being deployed has been tried and has not worked yet."""
+        deployment = self.deployments.current
+        if deployment is None or not deployment.active:
+            return False
+        progress = deployment.task_groups.get(alloc.task_group)
+        version = self.versions.get(alloc.job_version)
+        if progress is None or version is None or not version.stable:
+            return False
+        return progress.placed_allocs > 0 and not progress.healthy_allocs and self.changed(alloc)
+
+    def _may_start_again(self, alloc: Allocation) -> bool:
+        """Whether an allocation that has ended is replaced at once, with the newest spec."""
+        if alloc.client_status == ClientStatus.FAILED and self.has_unproven_update(alloc):
+            return False
+        return self.changed(alloc) or self.begins_anew(alloc)
 
     def gets_new_checks(self, alloc: Allocation) -> bool:
         """True when even an update in place could make the allocation unavailable."""

@@ -350,18 +350,14 @@ class GroupPass(GroupFacts):
         return [alloc for index, alloc in found.items() if index < self.group.count and index not in used]
 
     def _returns_unchanged(self, alloc: Allocation) -> bool:
-        """Whether a drain ends it during a deployment, whose version has been tried and has not worked yet."""
-        deployment, progress = self.job.input.deployment, self.deployment.state
-        if deployment is None or progress is None or not deployment.active:
+        """Whether a drain, a failure or a lost node ends it while the version being deployed is unproven."""
+        deployment = self.job.input.deployment
+        if deployment is None or alloc.desired_transition.by_user or not self.job.has_unproven_update(alloc):
             return False
-        is_drained = alloc.desired_transition.migrate and not alloc.desired_transition.by_user
-        version = self.job.versions.get(alloc.job_version)
-        if not is_drained or version is None or not version.stable:
-            return False
-        is_unproven = progress.placed_allocs > 0 and not progress.healthy_allocs
+        is_broken = alloc.client_status == ClientStatus.FAILED or self.job.on_lost_node(alloc)
         # a deployment that began after its end may be meant to make it fit again
         has_ended_before = alloc.server_terminal and alloc.alloc_modify_index < deployment.create_index
-        return is_unproven and self.job.changed(alloc) and not has_ended_before
+        return (alloc.desired_transition.migrate or is_broken) and not has_ended_before
 
     def _was_cut_off(self, alloc: Allocation) -> bool:
         return self.job.batch and alloc.desired_transition.is_cut_off
