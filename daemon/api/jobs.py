@@ -257,6 +257,7 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     #: of `running`: those that run in addition to the desired ones until they are promoted.
     canaries: int = 0
     #: of `running`: those of the newest version that are not known to meet the `update` block's conditions now.
+    #: For a system job, also older ones whose state is in doubt.
     unavailable: int = 0
     lines: tuple[str, ...] = ()
     metric: AllocMetric | None = None

@@ -6,13 +6,15 @@ draining, and the allocation stays until the drain asks for its stop; the job do
 accepts no new work, and the spec has changed); the spec has changed; otherwise the allocation continues. The row of a
 node that has its allocation is removed from `missing`. A finished allocation of a sysbatch job counts as long as the
 spec is the same. An allocation of the newest spec stays, also while its driver or devices are unhealthy or not
-found. A node with a full disk is judged like a ready one, but an allocation that must be replaced waits for space.
+found; an older one is updated when its driver is healthy again. A node with a full disk is judged like a ready one, but
+an allocation that must be replaced waits for space.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from daemon.fleet.columns import Mask
 from daemon.fleet.deltas import DISK_FULL, STATE_WORDS
@@ -24,6 +26,17 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import NodeView
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
 from daemon.scheduler.reconcile.decision import ASKED, NODE_LOST, NOT_TARGETED, GroupDecision, Stop
+
+
+class Targets(NamedTuple):
+    """How the nodes suit one group."""
+
+    #: nodes that can take it.
+    feasible: Mask
+    #: nodes where an allocation of the newest spec may stay.
+    keeping: Mask
+    #: nodes on which one of its drivers is unhealthy.
+    driver_down: Mask
 
 
 @dataclass
@@ -43,19 +56,14 @@ class Nodewise:
         self,
         group: TaskGroup,
         allocs: list[Allocation],
-        targeted: Mask,
-        keeping: Mask,
+        targets: Targets,
         missing: Mask,
         decision: GroupDecision,
     ) -> list[Allocation]:
-        """Sort a group's allocations into the decision. Returns those that must be replaced, ordered by node.
-
-        `targeted`: nodes that can take the group; `keeping`: nodes where an allocation of the newest spec may stay.
-        """
+        """Sort a group's allocations into the decision. Returns those that must be replaced, ordered by node."""
         destructive = []
         for alloc in allocs:
-            changed = alloc.job_spec_index != self.job.job_modify_index
-            if self._judge_one(group, alloc, targeted if changed else keeping, missing, decision):
+            if self._judge_one(group, alloc, targets, missing, decision):
                 row = self.fleet.row_of[alloc.node_id]
                 if self.fleet.state[row] == DISK_FULL:
                     # its replacement is missing. It must not use up the max_parallel of the other nodes
@@ -67,7 +75,7 @@ class Nodewise:
         return sorted(destructive, key=lambda alloc: alloc.node_id)
 
     def _judge_one(
-        self, group: TaskGroup, alloc: Allocation, targeted: Mask, missing: Mask, decision: GroupDecision
+        self, group: TaskGroup, alloc: Allocation, targets: Targets, missing: Mask, decision: GroupDecision
     ) -> bool:
         """True when an allocation of the newest spec must replace it."""
         row = self.fleet.row_of.get(alloc.node_id, -1)
@@ -104,6 +112,12 @@ class Nodewise:
             decision.held += changed
             return False
         ready = row >= 0 and bool(self.fleet.ready[row] or self.fleet.state[row] == DISK_FULL)
+        if ready and changed and targets.keeping[row] and targets.driver_down[row]:
+            # nothing could replace it. The driver's recovery brings another evaluation
+            missing[row] = False
+            decision.ignored += 1
+            return False
+        targeted = targets.feasible if changed else targets.keeping
         if row < 0 or (not ready and changed) or (ready and not targeted[row]):
             decision.stops.append(Stop(alloc, NOT_TARGETED))
             return False

@@ -27,7 +27,7 @@ from daemon.scheduler.explain.report import GroupView, build_metric
 from daemon.scheduler.fit.feasible import conjunction
 from daemon.scheduler.generic import in_place, stop_record
 from daemon.scheduler.ids import Ids
-from daemon.scheduler.nodewise import Nodewise
+from daemon.scheduler.nodewise import Nodewise, Targets
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
 from daemon.scheduler.place_group import GroupPlacer, Placed
@@ -117,11 +117,13 @@ class _System:
         targeted = conjunction(self.fleet, checks)
         lasting = [check for check in checks if check.kind != "device" and not check.is_about_driver]
         keeping = conjunction(self.fleet, lasting)
+        driver_down = ~conjunction(self.fleet, [check for check in checks if check.kind == "driver_health"])
         if group.count <= 0:
             targeted = keeping = np.zeros(self.fleet.length, dtype=np.bool_)
         decision = GroupDecision(group.name)
         missing = self.everywhere.copy()
-        destructive = self.judge.judge(group, allocs, targeted, keeping, missing, decision)
+        targets = Targets(targeted, keeping, driver_down)
+        destructive = self.judge.judge(group, allocs, targets, missing, decision)
         self._back_off(allocs, missing, decision)
         stuck = stuck_on_lost_nodes(allocs, self.nodes)
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)

@@ -185,6 +185,7 @@ def _pull(
         return False
     if found.problem:
         raise InvalidInput(
-            f'the job "{alloc.job_id}" was not updated, because "{task.name}" has no image: {found.problem}'
+            f'the job "{alloc.job_id}" was not updated, because the image of "{task.name}" is not available: '
+            f"{found.problem}"
         )
     return found.is_new

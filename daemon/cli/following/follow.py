@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import shlex
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -52,6 +52,7 @@ DEPLOYMENT_S = 24 * 3600.0
 #: how often the servers are asked what waits for the disruption budget, and about how many jobs.
 _WAITS_S = 10.0
 _WAITING_JOBS_MAX = 5
+_REASONS_MAX = 10
 
 
 class Follower:
@@ -250,7 +251,15 @@ class Follower:
                 self.say(lines)
             return verdict
 
-        return self._until(job.id, step, limit_s) or self._late(job.id, "healthy", limit_s)
+        verdict = self._until(job.id, step, limit_s)
+        return verdict or self._late(job.id, "healthy", limit_s, self._reasons(job))
+
+    def _reasons(self, job: Job) -> list[str]:
+        """The first few problems that the servers see in the job."""
+        with suppress(EncampError):
+            answer = self._session.call(JOB_WHY, id=job.id, namespace=self._namespace)
+            return [clean(line) for group in answer.groups for line in group.lines][:_REASONS_MAX]
+        return []
 
     def _await_change_of(self, deployment: Deployment) -> None:
         """Wait for the deployment instead of the allocations, which do not change when it ends."""
@@ -326,9 +335,9 @@ class Follower:
             before = left
         return verdict
 
-    def _late(self, job_id: str, wanted: str, limit_s: float) -> Verdict:
+    def _late(self, job_id: str, wanted: str, limit_s: float, reasons: Sequence[str] = ()) -> Verdict:
         left = [each for each in self.allocs if not each.client_terminal]
-        shown = tuple(f'Allocation "{each.id[:8]}" is {each.client_status}' for each in left[:5])
+        shown = reasons or tuple(f'Allocation "{each.id[:8]}" is {each.client_status}' for each in left[:5])
         text = f'Job "{job_id}" is not {wanted} after {span(limit_s)}'
         advice = f"`encamp job why {shlex.quote(job_id)}` shows more."
         return self.end(Verdict(Outcome.TIMED_OUT, text, (*shown, advice)))

@@ -185,6 +185,13 @@ class DriverManager:
                 return
             await asyncio.sleep(1)
 
+    def problem(self, name: str) -> str:
+        """A clause about a driver that is unhealthy; "" for any other."""
+        info = self.infos.get(name)
+        if info is None or info.healthy:
+            return ""
+        return f"driver {name} is unhealthy on the node: {info.health_description}"
+
     def held(self, name: str) -> RemoteDriver | None:
         """The driver, whatever its health: for tasks that it runs already."""
         return self._remotes.get(name)

@@ -395,8 +395,8 @@ class AllocRunner:
                 for text in network.warnings:
                     event = task_events.note(EventType.TASK_SETUP, self._deps.now_ns(), text)
                     self.post(i.ForTask(task=self.placed.group.tasks[0].name, input=i.Note(event=event)))
-        except (OSError, LookupError, NetworkProblem) as error:
-            message = explain(error, self.layout)
+        except (OSError, LookupError, NetworkProblem, DriverError) as error:
+            message = str(error) if isinstance(error, DriverError) else explain(error, self.layout)
             if again:
                 log.error("allocation %s: %s", self.alloc_id, message)
             else:
@@ -480,6 +480,9 @@ class AllocRunner:
         runner = self._task_runners.get(puller)
         if runner is None or self.done.is_set():
             raise NotFound(f"allocation {self.alloc_id} has no container")
+        # a call to an engine that hangs would take a minute to fail
+        if problem := self._deps.drivers.problem(runner.context.task.driver):
+            raise DriverError(problem)
         id_ = runner.id_of(self.core.tasks[puller].record.attempt)
         has_replaced_image, runs_other_image = await runner.driver().pull_image(
             id_, image, policy, job.namespace if job.restricted else ""

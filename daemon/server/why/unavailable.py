@@ -60,13 +60,15 @@ def count_unavailable(state: State, job: Job, group: TaskGroup, allocs: list[All
         alloc
         for alloc in allocs
         if alloc.task_group == group.name
-        and alloc.job_version == job.version
         and alloc.client_status is ClientStatus.RUNNING
         and not alloc.terminal
     ]
-    ids = {alloc.id for alloc in unavailable_allocs(state, job, group, running, now_ns)}
+    updated = [alloc for alloc in running if alloc.job_version == job.version]
+    ids = {alloc.id for alloc in unavailable_allocs(state, job, group, updated, now_ns)}
+    # the deployment of a system job leaves out the nodes whose driver is unhealthy
+    expected = running if job.type is JobType.SYSTEM else updated
     deadlines = Deadlines(now_ns)
-    ids.update(alloc.id for alloc in running if why_in_doubt(state, alloc, group, deadlines))
+    ids.update(alloc.id for alloc in expected if why_in_doubt(state, alloc, group, deadlines))
     return len(ids)
 
 

@@ -64,6 +64,7 @@ def test_an_unchanged_job_is_not_up_while_its_engine_hangs(private_engine, agent
         )
         done = agent.run("job", "run", "-timeout", "3s", agent.job(JOB % ("2s", BUSYBOX)), check=False)
         assert done.returncode == 1
-        assert "driver docker is unhealthy" in done.stdout
+        _, verdict = done.stdout.split("is not healthy after")
+        assert "driver docker is unhealthy" in verdict
     finally:
         private_engine.signal(signal.SIGCONT)

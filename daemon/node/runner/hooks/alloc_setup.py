@@ -17,10 +17,11 @@ from daemon.node.network.view import refresh_name_servers
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.hooks.predecessors import await_predecessors
 from daemon.node.runner.taskconfig import NodeView, Placed, task_user, wanted_network
 from daemon.node.services.expanded import fault_of
 from daemon.node.services.registrations import interpolator_of
-from plugins.driver import Capabilities
+from plugins.driver import Capabilities, DriverError
 
 log = logging.getLogger("encamp.node")
 
@@ -33,8 +34,8 @@ class AllocSetupHook:
         self._deps = deps
         self._post = post
         self._waiting = Scope("predecessor")
-        #: the error that left the migrated data incomplete; the tasks must not start on it.
-        self._failure: OSError | None = None
+        #: why a predecessor still runs, or the migrated data is incomplete; the tasks must not start then.
+        self._failure: OSError | DriverError | None = None
 
     def must_wait(self, placed: Placed) -> bool:
         """Whether other allocations must end, or data must arrive, before this one is prepared."""
@@ -54,19 +55,19 @@ class AllocSetupHook:
             for task in placed.group.tasks:
                 self._post(i.ForTask(task=task.name, input=note))
 
-        for done in self._deps.predecessors(placed):
-            await done.wait()
-        if self._migrates(placed):
-            try:
+        try:
+            await await_predecessors(placed, self._deps, report)
+            if self._migrates(placed):
                 await self._deps.fetch_disk(placed, self._layout.incoming, report)
-            except OSError as error:
-                self._failure = error
+        except (OSError, DriverError) as error:
+            self._failure = error
         self._post(i.PredecessorDone())
 
     async def prepare(self, placed: Placed, *, again: bool) -> AllocNetwork | None:
         """Create what is missing of directories, network and mesh. Returns the allocation's own network.
 
-        `again`: it was prepared before, and its tasks may be running. Raises: OSError, LookupError, NetworkProblem.
+        `again`: it was prepared before, and its tasks may be running.
+        Raises: OSError, LookupError, NetworkProblem, DriverError.
         """
         if self._failure is not None:
             raise self._failure
