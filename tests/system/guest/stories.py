@@ -323,7 +323,7 @@ def test_the_protection_ends_with_the_tasks(guest):
 
 
 def test_the_service_is_removed(guest):
-    follow(guest, *block("Replace a machine", "shell remove"))
+    follow(guest, *block("Take a node out of service", "shell remove"))
     guest.run("encamp operator install-service -remove")
     guest.wait("! systemctl is-active -q encamp-tasks")
     guest.run("test ! -e /etc/systemd/system/encamp.slice; rm -r /etc/encamp/* /var/lib/encamp")
