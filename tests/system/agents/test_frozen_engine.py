@@ -2,7 +2,7 @@
 
 import os
 import signal
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -29,6 +29,16 @@ job "idle" {
   }
 }
 """
+PROJECT = """
+name: project
+services:
+  sleep:
+    image: %s
+    pull_policy: never
+    network_mode: host
+    init: true
+    command: sleep %d
+"""
 
 
 @pytest.fixture
@@ -54,17 +64,36 @@ def test_a_container_that_has_died_meanwhile_does_not_become_healthy(private_eng
         private_engine.signal(signal.SIGCONT)
 
 
-def test_an_unchanged_job_is_not_up_while_its_engine_hangs(private_engine, agent):
-    private_engine.signal(signal.SIGSTOP)
+@contextmanager
+def known_to_hang(engine, agent):
+    engine.signal(signal.SIGSTOP)
     try:
         wait_for(
             "the doubt",
             lambda: "may not be working" in agent.run("job", "why", "idle", check=False).stdout,
             90,
         )
-        done = agent.run("job", "run", "-timeout", "3s", agent.job(JOB % ("2s", BUSYBOX)), check=False)
-        assert done.returncode == 1
-        _, verdict = done.stdout.split("is not healthy after")
-        assert "driver docker is unhealthy" in verdict
+        yield
     finally:
-        private_engine.signal(signal.SIGCONT)
+        engine.signal(signal.SIGCONT)
+
+
+def test_an_unchanged_job_is_not_up_while_its_engine_hangs(private_engine, agent):
+    with known_to_hang(private_engine, agent):
+        done = agent.run("job", "run", "-timeout", "3s", agent.job(JOB % ("2s", BUSYBOX)), check=False)
+    assert done.returncode == 1
+    _, verdict = done.stdout.split("is not healthy after")
+    assert "driver docker is unhealthy" in verdict
+
+
+@pytest.mark.long
+def test_the_update_of_a_compose_project_does_not_wait_for_the_engine(private_engine, agent, tmp_path):
+    project = tmp_path / "compose.yaml"
+    project.write_text(PROJECT % (BUSYBOX, 998))
+    agent.run("job", "run", str(project), limit_s=90)
+    project.write_text(PROJECT % (BUSYBOX, 999))
+    with known_to_hang(private_engine, agent):
+        done = agent.run("job", "run", str(project), check=False, limit_s=30)
+    assert done.returncode == 1
+    assert "was not updated" in done.stderr
+    assert "driver docker is unhealthy" in done.stderr
