@@ -350,7 +350,7 @@ class DockerDriver(Driver):
         if tracked.ended is not None:
             return
         container = tracked.state.container_id
-        tracked.may_be_cut_off = False
+        tracked.needs_events = False
         signal = signal or await self._stop_signal(container)
         if not await self._send(tracked, signal, timeout_s + REACH_TIMEOUT_S):
             return

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import signal
 import time
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import ended_mono_ns, exit_result
 from plugins.docker_driver.logpump import LogPump
+from plugins.docker_driver.oom import has_oom_event
 from plugins.docker_driver.restarts import has_restarted
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import ExitResult, LogConfig
@@ -68,8 +70,8 @@ class Tracked:
         self.sampler: Sampler | None = None
         self.logger = logger
         self._pump = pump
-        #: False once the driver stops it, and for an engine without a daemon.
-        self.may_be_cut_off = has_daemon
+        #: whether the engine's events must explain the exit: not if the driver stops it, or without a daemon.
+        self.needs_events = has_daemon
         self._pumping = (
             asyncio.create_task(
                 keep_running("container logs", pump.run, of=task_id), name=f"docker logs {state.name}"
@@ -145,13 +147,16 @@ class Tracked:
             found = ExitResult(
                 error="it exited with 0, but a restart of the Docker engine may have stopped it"
             )
+        if self.needs_events and found.signal == signal.SIGKILL and not found.oom_killed:
+            oom_killed = await has_oom_event(self.engine, self.state.container_id)
+            found = msgspec.structs.replace(found, oom_killed=oom_killed)
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
 
     async def _was_cut_off(self, inspected: dict[str, Any]) -> bool:
         """Raises: EngineDown."""
         try:
-            return self.may_be_cut_off and await has_restarted(self.engine, inspected)
+            return self.needs_events and await has_restarted(self.engine, inspected)
         except EngineDown:
             raise
         except (EngineError, TimeoutError):

@@ -25,7 +25,8 @@ def _container(client: Any, script: str, **limits: Any) -> Iterator[str]:
 
 def why_no_oom(client: Any) -> str:
     """Why nobody can learn from this engine that a container ran out of memory; empty: it says so."""
-    with _container(client, "head -c 200m /dev/zero | tail", mem_limit="16m") as made:
+    # the shell outlives the kill, because the engine may miss one that coincides with the exit
+    with _container(client, "head -c 200m /dev/zero | tail; sleep 1", mem_limit="16m") as made:
         client.wait(made, timeout=60)
         if client.inspect_container(made)["State"].get("OOMKilled"):
             return ""

@@ -1,0 +1,29 @@
+"""Finds the OOM kills that the inspection of a container does not show.
+
+Theory: containerd reports an OOM kill and the exit separately, in either order. If the exit comes first, Docker may
+never set `OOMKilled`, but it still publishes the event.
+"""
+
+import asyncio
+import json
+from contextlib import suppress
+
+from plugins.docker_driver.engine import Engine
+from plugins.docker_driver.stream import EngineDown, EngineError
+
+#: on an overloaded machine, the event follows the exit by about 0.1 s.
+_WAIT_S = 1.0
+
+
+async def has_oom_event(engine: Engine, container_id: str) -> bool:
+    """Whether the engine has reported an OOM kill in a container, or does so within a moment."""
+    filters = json.dumps({"container": [container_id], "event": ["oom"]})
+    # the exit must be reported even if the engine has gone, or a proxy forbids its events
+    with suppress(EngineDown, EngineError, TimeoutError):
+        async with (
+            asyncio.timeout(_WAIT_S),
+            engine.stream("GET", "/events", query={"since": 1, "filters": filters}) as stream,
+        ):
+            async for _ in stream.json_lines():
+                return True
+    return False
