@@ -70,7 +70,7 @@ def test_every_output_of_launches_and_deployments_can_be_read(make_agent, launch
     with Connection.open(f"ipc://{agent.socket}") as connection:
         request = api.JOB_DISPATCH.request(job_id="work")
         ids = [connection.call(api.JOB_DISPATCH, request).dispatched_job_id for _ in range(launches)]
-    wait_for("their ends", lambda: agent.allocs(ids[-1])[-1:] and not agent.running(ids[-1]), 600)
+    wait_for("their ends", lambda: agent.json("job", "inspect", ids[-1])["Job"]["Status"] == "dead", 600)
     wait_for("all outputs", lambda: sorted(words(agent, "-all", "work")) == sorted(ids), 120)
     assert agent.run("alloc", "logs", "-job", ids[0]).stdout == f"{ids[0]}\n"
 
