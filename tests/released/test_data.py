@@ -14,7 +14,7 @@ from tests.released.make import CLOCK, WEBHOOK, archive_of, backup_target, direc
 from tests.released.sources import COMMITS
 from tests.support.forkserver import fork_server
 from tests.support.harness import wait_for
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 from tests.support.webkit import Handler, Web, serving
 
 __all__ = ["fork_server"]
@@ -30,7 +30,7 @@ def cluster(level: int) -> Iterator[LocalCluster]:
     with directory_of(level) as place:
         with tarfile.open(archive_of(level)) as archive:
             archive.extractall(place, filter="tar")
-        cluster = LocalCluster(place / "cluster", servers=1, nodes=1, subnet=f"127.{level}.242")
+        cluster = LocalCluster(place / "cluster", servers=1, nodes=1, subnet=reserve_subnet())
         try:
             cluster.start()
             wait_for("the node", lambda: cluster.ready_nodes() == 1, 60, lambda: logs(cluster))

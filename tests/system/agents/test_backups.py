@@ -16,6 +16,7 @@ import pytest
 
 from daemon.model.volume import Step
 from tests.support.disks import disk
+from tests.support.loopback import reserve_subnet
 from tests.system.agents.test_database import running
 
 pytestmark = [
@@ -108,7 +109,7 @@ def deploy(site, target=""):
 
 
 def test_the_volumes_of_a_job_are_backed_up_in_one_pause_and_restored_in_one_switch(place):
-    with running(place / "c", "127.0.171", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         deploy(site)
         assert len(stored(site)) == 1
         assert re.search(r"14 B +2 +\w{8} \(this one\) +offline", site.type("volume", "backups", "pg"))
@@ -126,7 +127,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
     def files():
         return {path: path.stat().st_mtime_ns for path in place.glob("backups/default.*/**/*")}
 
-    with running(place / "production", "127.0.172", nodes=1) as production:
+    with running(place / "production", nodes=1) as production:
         keys = production.cluster.keys
         fetch = ("operator", "snapshot", "fetch", "-cluster-key", str(keys / "cluster.key"))
         deploy(production, 'snapshot_interval = "1h"')
@@ -140,7 +141,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
         production.wait("a stored state with the job", has_job)
         production.type("operator", "snapshot", "restore", "-yes", "-rehearsal", state, fails="spare machine")
         before = files()
-        with running(place / "rehearsal", "127.0.173", nodes=1, keys=keys) as copy:
+        with running(place / "rehearsal", nodes=1, keys=keys) as copy:
             copy.type("operator", "snapshot", "restore", "-yes", "-rehearsal", state)
             # no message may advise switching off a machine of the real cluster
             copy.type("volume", "restore", "-lost", fails="does not affect the real cluster")
@@ -155,7 +156,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
         assert files() == before
         # it would ask for a choice if the rehearsal had stored its state
         assert has_job()
-        with running(place / "careless", "127.0.174", nodes=1, keys=keys) as copy:
+        with running(place / "careless", nodes=1, keys=keys) as copy:
             copy.type("operator", "snapshot", "restore", "-yes", state)
             copy.type("volume", "restore", "-lost", "-force")
             (folder(copy, "pg") / "rows").write_text("test")
@@ -163,7 +164,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
         foreign = stored(production) - real
         assert len(foreign) == 1 and real < stored(production)
         production.type("volume", "restore", "pg", fails="-cluster")
-    with running(place / "new", "127.0.175", nodes=1, keys=keys) as new:
+    with running(place / "new", nodes=1, keys=keys) as new:
         new.type(*fetch, str(place / "backups"), state, fails=cluster_id)
         new.type(*fetch, "-cluster", cluster_id, str(place / "backups"), state)
         new.type("operator", "snapshot", "restore", "-yes", state)
@@ -178,7 +179,7 @@ def test_rehearsals_harm_no_backup_and_the_real_data_returns_after_a_disaster(pl
 
 @pytest.mark.long
 def test_another_directory_needs_accepting_and_its_small_snapshot_displaces_none(place):
-    with running(place / "c", "127.0.176", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         site.target(site.backups)
         create(site, "pg")
         path = folder(site, "pg")
@@ -202,7 +203,7 @@ def test_another_directory_needs_accepting_and_its_small_snapshot_displaces_none
 
 @pytest.mark.long
 def test_a_volume_is_ready_only_when_it_is_filled_and_fits(place):
-    with running(place / "c", "127.0.177", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         (node,) = site.cluster.nodes.values()
         with disk(node.place / "data/host_volumes", 32):
             site.target(site.backups)
@@ -226,7 +227,7 @@ def test_a_volume_is_ready_only_when_it_is_filled_and_fits(place):
 @pytest.mark.long
 def test_nodes_tell_a_new_cluster_of_the_volumes_that_its_state_lacks(place):
     state = str(place / "state.snap")
-    with running(place / "c", "127.0.178", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         create(site, "pg", more="")
         site.type("operator", "snapshot", "save", state)
         for _ in range(3):
@@ -251,7 +252,7 @@ def test_nodes_tell_a_new_cluster_of_the_volumes_that_its_state_lacks(place):
 
 @pytest.mark.long
 def test_the_volumes_of_a_purged_job_stay_together(place):
-    with running(place / "c", "127.0.179", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         deploy(site)
         site.type("volume", "accept", "pg", fails="still writes")
         site.type("job", "stop", "-purge", "db")
@@ -263,7 +264,7 @@ def test_the_volumes_of_a_purged_job_stay_together(place):
 
 @pytest.mark.long
 def test_damage_to_a_repository_never_looks_like_success(place):
-    with running(place / "c", "127.0.180", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         site.target(site.backups, "verify_data = false")
         create(site, "pg", more='backup { target = "nas" }')
         (folder(site, "pg") / "rows").write_bytes(os.urandom(100_000))
@@ -307,7 +308,7 @@ MIGRATION = """
 
 @pytest.mark.long
 def test_a_pause_waits_for_a_prestart_task(place):
-    with running(place / "c", "127.0.181", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         site.target(site.backups)
         create(site, "pg")
         create(site, "wal", more="")
@@ -352,7 +353,7 @@ def running_groups(site):
 
 @pytest.mark.long
 def test_a_client_that_would_exit_for_good_returns_with_its_database(place):
-    with running(place / "c", "127.0.182", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         deploy(site)
         site.type("job", "run", text=JOB.replace("9999", "9876").replace('group "db"', CLIENT + 'group "db"'))
         for verb in ("backup", "restore", "move"):
@@ -363,7 +364,7 @@ def test_a_client_that_would_exit_for_good_returns_with_its_database(place):
 
 @pytest.mark.long
 def test_a_task_that_cannot_start_again_is_no_success(place):
-    with running(place / "c", "127.0.183", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         deploy(site)
         (place / "sh").symlink_to("/bin/sh")
         site.type("job", "run", text=JOB.replace("/bin/sh", str(place / "sh")))
@@ -373,7 +374,7 @@ def test_a_task_that_cannot_start_again_is_no_success(place):
 
 @pytest.mark.long
 def test_restoring_a_job_rolls_back_no_volume_of_another_unasked(place):
-    with running(place / "c", "127.0.184", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         shared = (
             'capability {\naccess_mode = "single-node-multi-writer"\nattachment_mode = "file-system"\n}\n'
         )
@@ -399,11 +400,11 @@ def test_restoring_a_job_rolls_back_no_volume_of_another_unasked(place):
 @pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
 @pytest.mark.parametrize("is_declared", [True, False])
 def test_backups_succeed_on_a_rest_server_that_refuses_deletions(place, is_declared):
-    subnet = f"127.0.{185 + is_declared}"
+    subnet = reserve_subnet()
     options = f"serve restic --append-only --user u --pass p@ss --addr {subnet}.9:8000"
     with subprocess.Popen(["rclone", *options.split(), place / "backups"]) as server:
         try:
-            with running(place / "c", subnet, nodes=1) as site:
+            with running(place / "c", nodes=1) as site:
                 site.type("var", "put", "rest", "RESTIC_REST_USERNAME=u", "RESTIC_REST_PASSWORD=p@ss")
                 site.backups = f"rest:http://{subnet}.9:8000"
                 deploy(site, f'secrets = "rest"\nappend_only = {json.dumps(is_declared)}')
@@ -417,7 +418,7 @@ def test_backups_succeed_on_a_rest_server_that_refuses_deletions(place, is_decla
 
 @pytest.mark.long
 def test_a_target_that_cannot_work_causes_a_warning(place):
-    with running(place / "c", "127.0.187", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         for more, why in (('secrets = "no/such"', "no/such"), ("", "does not exist")):
             (file := place / "target.hcl").write_text(f'name = "t"\nrepository = "{place}/absent/x"\n{more}')
             assert why in stderr_of(site, "backup-target", "apply", str(file))
@@ -425,7 +426,7 @@ def test_a_target_that_cannot_work_causes_a_warning(place):
 
 @pytest.mark.long
 def test_a_backup_has_a_write_to_a_page_that_was_dirty_during_the_one_before(place):
-    with running(place / "c", "127.0.188", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         site.target(site.backups)
         create(site, "pg", more='backup { target = "nas" }')
         (path := folder(site, "pg") / "mapped").write_bytes(b"...")
@@ -446,7 +447,7 @@ def test_a_backup_has_a_write_to_a_page_that_was_dirty_during_the_one_before(pla
 
 @pytest.mark.long
 def test_the_cache_of_a_node_hides_no_damaged_index(place):
-    with running(place / "c", "127.0.189", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         deploy(site)
         index = next(place.glob("backups/default.pg.*/index/*"))
         index.write_bytes(index.read_bytes()[::-1])
@@ -456,7 +457,7 @@ def test_the_cache_of_a_node_hides_no_damaged_index(place):
 
 @pytest.mark.long
 def test_a_task_that_a_pause_must_kill_causes_a_warning(place):
-    with running(place / "c", "127.0.190", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         deploy(site)
         assert "kill_timeout" not in site.type("volume", "backups", "pg")
         site.type("job", "run", text=JOB.replace("date +%N", "trap '' INT TERM; date +%N"))
@@ -468,7 +469,7 @@ def test_a_task_that_a_pause_must_kill_causes_a_warning(place):
 @pytest.mark.long
 def test_a_pause_waits_for_a_task_that_saves_for_longer_than_its_kill_timeout(place):
     save = "timeout 8 yes >/dev/null; echo saved >>pg/saves; exit"
-    with running(place / "c", "127.0.211", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         deploy(site)
         site.type("job", "run", text=JOB.replace("exec sleep 9999", f"trap '{save}' INT; sleep 9999 & wait"))
         for verb in ("backup", "move"):
@@ -479,12 +480,12 @@ def test_a_pause_waits_for_a_task_that_saves_for_longer_than_its_kill_timeout(pl
 @pytest.mark.long
 @pytest.mark.skipif(not shutil.which("rclone"), reason="needs rclone")
 def test_the_state_is_stored_beyond_its_retention_on_a_server_that_refuses_deletions(place):
-    address = "127.0.212.9:8000"
+    address = f"{reserve_subnet()}.9:8000"
     with subprocess.Popen(
         ["rclone", "serve", "restic", "--append-only", "--addr", address, place / "backups"]
     ) as server:
         try:
-            with running(place / "c", "127.0.212", nodes=1) as site:
+            with running(place / "c", nodes=1) as site:
                 # each change of the target causes a snapshot
                 for count in range(1, 29):
                     site.target(f"rest:http://{address}", f'snapshot_interval = "{count}h"')
@@ -510,7 +511,7 @@ def test_a_job_whose_artifact_is_gone_is_not_moved_and_its_drain_fails(place):
     handler = partial(SimpleHTTPRequestHandler, directory=place)
     with (
         HTTPServer(("127.0.191.9", 0), handler) as server,
-        running(place / "c", "127.0.191", nodes=2, client="artifact { allow_loopback = true }") as site,
+        running(place / "c", nodes=2, client="artifact { allow_loopback = true }") as site,
     ):
         threading.Thread(target=server.serve_forever, daemon=True).start()
         deploy(site)
@@ -570,7 +571,7 @@ READY = """
 @pytest.mark.long
 def test_clients_wait_for_their_database_after_a_move_and_after_a_crash_during_a_pause(place):
     job = JOB.replace("exec sleep 9999", "sleep 3; exec sleep 9875").replace("config {", READY + "config {")
-    with running(place / "c", "127.0.192", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         deploy(site)
         site.type("job", "run", text=job.replace('group "db"', ORDERED + 'group "db"'))
         site.type("volume", "move", "pg")

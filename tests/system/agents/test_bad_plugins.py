@@ -4,7 +4,6 @@ tasks, and people are told which one it was."""
 from __future__ import annotations
 
 import json
-import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +13,7 @@ import pytest
 
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 from tests.support.third_party_plugins import troubles
 
 pytestmark = [pytest.mark.timeout(400)]
@@ -56,7 +55,7 @@ FAULTS = {
 def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """With the plugins that the test names, by default all of them."""
     troubles.install(tmp_path / "site", *getattr(request, "param", ()))
-    made = LocalCluster(tmp_path / "cluster", servers=1, nodes=3, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    made = LocalCluster(tmp_path / "cluster", servers=1, nodes=3, subnet=reserve_subnet())
     made.nodes["node1"].environment = {"PYTHONPATH": str(tmp_path / "site")}
     try:
         made.start()

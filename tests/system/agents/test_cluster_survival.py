@@ -27,7 +27,7 @@ JOBS = 8
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with loopback_cluster(tmp_path, nodes=2, offset=20) as cluster:
+    with loopback_cluster(tmp_path, nodes=2) as cluster:
         yield cluster
 
 

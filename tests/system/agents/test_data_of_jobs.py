@@ -12,12 +12,12 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
 from tests.support.jobs import service
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    made = LocalCluster(tmp_path / "cluster", nodes=2, subnet="127.0.201")
+    made = LocalCluster(tmp_path / "cluster", nodes=2, subnet=reserve_subnet())
     try:
         made.start()
         wait_for("the nodes", lambda: made.ready_nodes() == 2, 90, lambda: logs(made))

@@ -20,6 +20,7 @@ from daemon.model.errors import EncampError
 from tests.support.disks import disk
 from tests.support.harness import wait_for
 from tests.support.hosts import Hosts
+from tests.support.loopback import reserve_subnet
 from tests.support.meanwhile import Meanwhile
 from tests.support.trees import change, described
 
@@ -146,8 +147,8 @@ class Site(Meanwhile):
 
 
 @contextmanager
-def running(place, subnet, *, servers=1, nodes=3, keys=None, client=""):
-    cluster = LocalCluster(place, servers=servers, nodes=nodes, subnet=subnet)
+def running(place, *, servers=1, nodes=3, keys=None, client=""):
+    cluster = LocalCluster(place, servers=servers, nodes=nodes, subnet=reserve_subnet())
     cluster.keys = keys or cluster.keys
     try:
         cluster.write()
@@ -174,7 +175,7 @@ def place():
 
 
 def test_rows_survive_a_restart_an_update_a_reboot_a_move_and_a_drain(place):
-    with running(place / "c", "127.0.141") as site, site:
+    with running(place / "c") as site, site:
         site.deploy()
         site.check()
         site.type("job", "restart", "-yes", "db")
@@ -201,9 +202,9 @@ def test_rows_survive_a_restart_an_update_a_reboot_a_move_and_a_drain(place):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("victim", "subnet"), [("source", 142), ("destination", 143), ("leader", 144)])
-def test_rows_survive_a_kill_at_any_step_of_a_move(place, victim, subnet):
-    with running(place / "c", f"127.0.{subnet}", servers=3) as site, site:
+@pytest.mark.parametrize("victim", ["source", "destination", "leader"])
+def test_rows_survive_a_kill_at_any_step_of_a_move(place, victim):
+    with running(place / "c", servers=3) as site, site:
         site.deploy()
         for step in ("copy", "stop", "sync", None):
             site.wait("the cluster", site.hosts.is_whole)
@@ -231,7 +232,7 @@ def test_rows_survive_a_kill_at_any_step_of_a_move(place, victim, subnet):
 
 
 def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(place):
-    with running(place / "old", "127.0.139", nodes=2) as site:
+    with running(place / "old", nodes=2) as site:
         with site:
             site.deploy()
             site.target(site.backups, 'snapshot_interval = "1h"')
@@ -264,7 +265,7 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
             ),
         )
         site.power_off(site.home())
-    with running(place / "new", "127.0.140", nodes=1, keys=site.cluster.keys) as new:
+    with running(place / "new", nodes=1, keys=site.cluster.keys) as new:
         new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
         new.type("volume", "restore", "-lost", "-force")
         assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
@@ -272,7 +273,7 @@ def test_a_backup_is_restored_after_the_loss_of_its_node_and_of_the_cluster(plac
 
 @pytest.mark.long
 def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
-    with running(place / "old", "127.0.143", nodes=2) as site:
+    with running(place / "old", nodes=2) as site:
         with site:
             site.deploy()
             site.target(site.backups, 'snapshot_interval = "1h"')
@@ -283,7 +284,7 @@ def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
         site.power_off(site.home())
         site.hosts.call(site.leader(), api.NODE_PURGE, api.NodeWrite(node_id=site.volume().node_id))
         site.type("operator", "snapshot", "save", str(place / "state.snap"))
-    with running(place / "new", "127.0.142", nodes=1, keys=site.cluster.keys) as new:
+    with running(place / "new", nodes=1, keys=site.cluster.keys) as new:
         new.type("operator", "snapshot", "restore", "-yes", str(place / "state.snap"))
         new.type("volume", "restore", "-lost", "-force")
         assert saved <= set(new.wait("rows", lambda: new.sql("select id from rows")))
@@ -291,7 +292,7 @@ def test_a_restored_cluster_puts_a_lost_volume_on_no_node_of_the_old_one(place):
 
 @pytest.mark.long
 def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place):
-    with disk(place / "small", 2), running(place / "c", "127.0.138", nodes=1) as site, site:
+    with disk(place / "small", 2), running(place / "c", nodes=1) as site, site:
         site.deploy()
         site.target(site.backups)
         site.backup_block('before = "dump"\nkeep = { last = 1 }')
@@ -324,7 +325,7 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
         for target, why in (
             (site.backups, "password does not open"),
             (place / "unmounted", "mount it"),
-            ("rest:http://127.0.138.9:9", "refused"),
+            (f"rest:http://{reserve_subnet()}.9:9", "refused"),
         ):
             site.target(target)
             site.type("volume", "backup", "pg", fails=why)
@@ -334,7 +335,7 @@ def test_a_dump_is_read_by_plain_restic_and_failed_backups_change_nothing(place)
 
 
 def test_an_archive_passes_between_two_nodes(place):
-    with running(place / "c", "127.0.137", nodes=2) as site:
+    with running(place / "c", nodes=2) as site:
         for name in ("pg", "copy"):
             site.type("volume", "create", text=f'name = "{name}"')
         change(source := site.volume().host_path, Random(1), 60)
@@ -367,7 +368,7 @@ def test_an_archive_passes_between_two_nodes(place):
 
 @pytest.mark.long
 def test_a_failed_action_leaves_its_output_and_an_empty_volume_displaces_no_backup(place):
-    with running(place / "c", "127.0.146", nodes=1) as site:
+    with running(place / "c", nodes=1) as site:
         site.deploy()
         site.target(site.backups)
         folder = Path(site.volume().host_path)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import sqlite3
 from contextlib import closing
@@ -10,11 +9,11 @@ from pathlib import Path
 
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 
 
 def test_the_servers_that_are_left_are_found(tmp_path: Path) -> None:
-    cluster = LocalCluster(tmp_path / "cluster", nodes=1, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    cluster = LocalCluster(tmp_path / "cluster", nodes=1, subnet=reserve_subnet())
     cluster.write()
     first, node = cluster.servers["server1"], cluster.nodes["node1"]
     file = node.place / "agent.hcl"

@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.long]
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with loopback_cluster(tmp_path, nodes=1, offset=21) as cluster:
+    with loopback_cluster(tmp_path, nodes=1) as cluster:
         yield cluster
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -17,11 +16,12 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
 from tests.support.jobs import service
+from tests.support.loopback import reserve_subnet
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=reserve_subnet())
     try:
         made.start()
         yield made

@@ -1,6 +1,5 @@
 """The guide to multiregion jobs, on two regions of real agents."""
 
-import os
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -8,7 +7,7 @@ import pytest
 
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -17,10 +16,9 @@ EXAMPLE = Path(__file__).parents[3] / "contrib/jobs/multiregion.nomad.hcl"
 
 @pytest.fixture
 def regions(tmp_path):
-    subnet = f"127.{os.getpid() % 200 + 20}"
-    first = LocalCluster(tmp_path / "global", servers=1, nodes=1, subnet=f"{subnet}.35")
+    first = LocalCluster(tmp_path / "global", servers=1, nodes=1, subnet=reserve_subnet())
     west = LocalCluster(
-        tmp_path / "west", servers=1, nodes=1, subnet=f"{subnet}.36", region="west", beside=first
+        tmp_path / "west", servers=1, nodes=1, subnet=reserve_subnet(), region="west", beside=first
     )
     with ExitStack() as cleaning:
         for cluster in (first, west):

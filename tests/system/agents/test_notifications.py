@@ -152,7 +152,7 @@ async def test_an_error_of_mail_has_its_cause_and_says_whether_to_retry(receiver
 
 @pytest.mark.long
 def test_a_failure_and_its_recovery_across_an_outage_and_a_failover(receivers, tmp_path):
-    with loopback_cluster(tmp_path, nodes=1, offset=22) as cluster:
+    with loopback_cluster(tmp_path, nodes=1) as cluster:
 
         def until(what, condition):
             return wait_for(what, condition, 120, lambda: logs(cluster))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,11 +12,12 @@ from contrib.cluster.local import LocalCluster
 from daemon.cli.commands.keygen import CLUSTER, OPERATOR, key_files
 from daemon.rpc.keys import write_private
 from tests.support.harness import wait_for
+from tests.support.loopback import reserve_subnet
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    made = LocalCluster(tmp_path, servers=1, nodes=0, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    made = LocalCluster(tmp_path, servers=1, nodes=0, subnet=reserve_subnet())
     try:
         made.start()
         yield made

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from pathlib import Path
 
@@ -10,10 +9,11 @@ import pytest
 
 from contrib.cluster.local import ENCAMP
 from tests.support.agent_fixtures import AgentFactory
+from tests.support.loopback import reserve_subnet
 
 SERVER = f"""
 key_file  = "%s"
-bind_addr = "127.0.{os.getpid() % 200 + 20}.9"
+bind_addr = "{reserve_subnet()}.9"
 server {{
   enabled = true
 }}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,6 +11,7 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from daemon.cli.commands.keygen import CLUSTER, key_files
 from tests.support.harness import wait_for
+from tests.support.loopback import reserve_subnet
 
 #: seconds for what takes one search of the pool, or the detection of a death.
 LONG_S = 60
@@ -43,7 +43,7 @@ class Cluster(LocalCluster):
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, servers=3, nodes=0, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    made = Cluster(tmp_path, servers=3, nodes=0, subnet=reserve_subnet())
     try:
         yield made
     finally:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import sys
 from collections.abc import Callable, Iterator
@@ -12,7 +11,7 @@ import pytest
 
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import Agent, wait_for
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 from tests.support.tmux import Terminal
 
 SHOP = """
@@ -39,7 +38,7 @@ job "shop" {
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
     if shutil.which("tmux") is None:
         pytest.skip("needs tmux")
-    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=f"127.0.{os.getpid() % 200 + 30}")
+    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=reserve_subnet())
     try:
         made.start()
         wait_for("two nodes", lambda: made.ready_nodes() == 2, 60, lambda: logs(made))

@@ -19,7 +19,7 @@ from tests.released.make import READER
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.jobs import service
-from tests.support.loopback import logs
+from tests.support.loopback import logs, reserve_subnet
 from tests.support.webkit import Web, serving
 from tests.system.agents.test_notifications import receivers
 
@@ -50,7 +50,7 @@ class Upgrade:
 
     def __init__(self, directory: Path, released: Path, level: int) -> None:
         self.old, self.new = {"PYTHONPATH": str(released)}, dict[str, str]()
-        self.cluster = LocalCluster(directory / "cluster", nodes=2, subnet=f"127.{level}.240")
+        self.cluster = LocalCluster(directory / "cluster", nodes=2, subnet=reserve_subnet())
         self.directory = directory
         #: where artifacts come from.
         self.web = ""

@@ -69,7 +69,7 @@ def test_a_task_or_its_child_is_killed_at_once_and_is_proposed_more(
 def test_a_launch_counts_after_garbage_collection_and_a_failover(tmp_path: Path) -> None:
     text = service("night", type_="batch", args=json.dumps(["-c", SPIKE]), memory=200)
     (tmp_path / "job.hcl").write_text(text.replace("{\n", "{\nparameterized {}\n", 1))
-    with loopback_cluster(tmp_path, nodes=1, offset=33) as cluster:
+    with loopback_cluster(tmp_path, nodes=1) as cluster:
 
         def usage(server: str = "server1") -> dict:
             return cluster.read("job", "usage", "-json", "night", server=server) or {}

@@ -20,6 +20,7 @@ from contrib.cluster.local import ENCAMP, LocalCluster, Member
 from daemon.config.load import load_config
 from tests import ROOT
 from tests.support.harness import wait_for
+from tests.support.loopback import reserve_subnet
 
 PAGE = "".join(
     (ROOT / f"docs/manual/{each}.md").read_text() for each in ("manual-setup", "clusters", "recovery")
@@ -60,7 +61,7 @@ class Reader:
     """Somebody who does what the page says."""
 
     def __init__(self, directory: Path) -> None:
-        self.cluster = LocalCluster(directory, nodes=1, subnet=f"127.0.{os.getpid() % 200 + 20}")
+        self.cluster = LocalCluster(directory, nodes=1, subnet=reserve_subnet())
         self.directory = directory
 
     def type(self, words: list[str], server: str = "server1") -> subprocess.CompletedProcess[str]:
