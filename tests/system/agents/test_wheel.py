@@ -78,7 +78,8 @@ def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:
 
     assert run("help", "compatibility").stdout.startswith("# "), "the manual is missing"
     try:
-        found = wait_for("the agent", node)
+        # it was installed without bytecode, so its first start compiles every module that it imports
+        found = wait_for("the agent", node, 180)
         job = tmp_path / "job.hcl"
         job.write_text(service("packed"))
         assert found["Drivers"]["bubble"]["Healthy"], found["Drivers"]["bubble"]
