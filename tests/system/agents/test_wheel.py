@@ -95,8 +95,10 @@ def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:
     finally:
         agent.terminate()
         agent.wait(30)
+    # without --basetemp, pytest deletes the temporary files of earlier runs as it exits, which can take minutes
+    options = ["-q", "-p", "no:cacheprovider", "-c", os.devnull, "--basetemp", tmp_path / "tests"]
     tests = subprocess.run(
-        [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *examples],
+        [python, "-m", "pytest", *options, *examples],
         env=environment,
         capture_output=True,
         text=True,
