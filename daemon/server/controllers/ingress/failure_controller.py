@@ -29,6 +29,8 @@ class RouteFailureController(Controller):
         super().__init__(context)
         self._routes = routes
         self._is_idle = True
+        # the alert shows such a report at once, and the restart that it advises must spare the working instances
+        routes.on_hanging = self._note_hanging_allocs
 
     def subscriptions(self) -> list[Subscription]:
         return [on_topic("jobs", self._wake_for_first_route)]
@@ -45,7 +47,7 @@ class RouteFailureController(Controller):
         if self._is_idle:
             state.hanging_allocs = frozenset()
             return None
-        state.hanging_allocs = frozenset(self._hanging_allocs())
+        self._note_hanging_allocs()
         failures = self._failing({id_ for routes in stored.values() for id_ in routes})
         changed = [
             key for key in sorted(stored.keys() | failures.keys()) if stored.get(key) != failures.get(key)
@@ -62,6 +64,9 @@ class RouteFailureController(Controller):
 
     def _reports(self) -> list[IngressReport]:
         return [report for node, report in self._routes.nodes() if report and self._routes.is_approved(node)]
+
+    def _note_hanging_allocs(self) -> None:
+        self._context.state.hanging_allocs = frozenset(self._hanging_allocs())
 
     def _hanging_allocs(self) -> Iterator[str]:
         reports = self._reports()

@@ -118,6 +118,8 @@ class RouteController(Controller):
         #: notified after each change, and called after each change of the configuration.
         self.changed = Signal()
         self.on_config: Callable[[], None] = lambda: None
+        #: called when a node reports other hanging instances than before.
+        self.on_hanging: Callable[[], None] = lambda: None
         self.config = IngressConfig()
         self.config_version = ""
         self.pools: dict[str, tuple[Upstream, ...]] = {}
@@ -373,11 +375,15 @@ class RouteController(Controller):
     def heard(self, node_id: str, report: IngressReport, wait_s: float) -> None:
         """Keep the report of an ingress node, which sends its next one within `wait_s`."""
         now_s = self._context.clock.mono_s()
+        previous = self._reports.get(node_id)
+        hanging_before = previous.report.hanging if previous is not None else {}
         self._reports[node_id] = _Heard(report, now_s + wait_s + _LATE_S)
         if report.version == self.config_version:
             self._behind.pop(node_id, None)
         elif node_id not in self._behind or self._behind[node_id].version != report.version:
             self._behind[node_id] = _Outdated(now_s, report.version)
+        if report.hanging != hanging_before:
+            self.on_hanging()
 
     def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
         """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""

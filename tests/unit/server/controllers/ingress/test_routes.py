@@ -308,6 +308,30 @@ async def test_a_hanging_instance_is_an_alert_until_it_is_gone(kit):
         assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == expected
 
 
+@pytest.mark.parametrize("index", [0, 1])
+@pytest.mark.parametrize("has_other_recovered", [False, True])
+async def test_a_restart_right_after_the_alert_begins_with_the_hanging_instance(
+    kit, index, has_other_recovered
+):
+    async def report_hanging(alloc):
+        address = f"{pool[0].address}:{alloc.allocated_resources.shared.ports[0].value}"
+        await kit.watch(report=IngressReport(hanging={HOST: (address,)}))
+
+    shop = job(tls="none")
+    await kit.run_and_settle(replace(shop, task_groups=(replace(shop.task_groups[0], count=2),)))
+    allocs = kit.live("shop")
+    for alloc in allocs:
+        await kit.serve(alloc)
+    await kit.route(30.5)
+    (pool,) = (await kit.watch()).pools.values()
+    if has_other_recovered:
+        await report_hanging(allocs[1 - index])
+        await asyncio.sleep(2)
+    await report_hanging(allocs[index])
+    assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/hanging"]
+    assert (await kit.do(api.JOB_RESTART, job_id="shop")).begun == (allocs[index].id,)
+
+
 async def test_keys_without_effect_are_problems_of_the_route(kit):
     await kit.do(api.INGRESS_ACME, acme=ACME, accept_terms=True)
     await kit.run(job(path="/.well-known/acme-challenge", sticky="cookie"))
