@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from tests.chaos.timeline import JOBS, Message, Outage, Request, Step, Timeline
+from tests.chaos.timeline import FAILOVER_S, JOBS, Message, Outage, Request, Step, Timeline
 from tests.support.known_failures import Violation
 
 #: to start a task that an operation has stopped.
@@ -18,6 +18,8 @@ ALERT_S = 120
 NOTICEABLE_S = 45
 #: failed requests that are closer together belong to one incident.
 INCIDENT_GAP_S = 10
+#: a node is down 10 s after its last heartbeat, which was less than 5 s before it fell silent.
+EARLIEST_REPLACEMENT_S = 5
 
 
 def violations(timeline: Timeline) -> Iterator[Violation]:
@@ -40,6 +42,18 @@ def _excused_until_s(step: Step, job: str) -> float | None:
     return None
 
 
+def _awaits_replacements(steps: list[Step], request: Request) -> bool:
+    """Whether a silent node had the shop's last instances, which get no traffic once they are replaced."""
+    if request.job != "shop":
+        return False
+    # the disruption budget lets an operation stop one instance
+    stopped = 0 if all(step.is_fault for step in steps) else 1
+    for step in steps:
+        if step.instances_elsewhere is not None and step.instances_elsewhere <= stopped:
+            return EARLIEST_REPLACEMENT_S <= request.start_s - step.start_s <= FAILOVER_S
+    return False
+
+
 def _verdict(steps: list[Step], request: Request, incident_s: float) -> tuple[int, str] | None:
     """The guarantee and the check that a failed request violates.
 
@@ -49,6 +63,8 @@ def _verdict(steps: list[Step], request: Request, incident_s: float) -> tuple[in
         until_s = _excused_until_s(step, request.job)
         if until_s is not None and request.start_s <= until_s:
             return None
+    if _awaits_replacements(steps, request):
+        return None
     if not steps:
         return 3, "outage-at-rest"
     if any(request.job in step.interrupts for step in steps):

@@ -203,10 +203,11 @@ class Cluster:
     def processes_of(self, job: str) -> set[psutil.Process]:
         return {process for machine in self.machines for process in machine.processes(TASKS[job])}
 
-    def values_in(self, job: str, variable: str) -> set[str]:
-        """The values that an environment variable has in the job's processes."""
+    def values_in(self, job: str, variable: str, machine: Machine | None = None) -> set[str]:
+        """The values that an environment variable has in the job's processes, on one machine or on all."""
+        processes = machine.processes(TASKS[job]) if machine else self.processes_of(job)
         values = set()
-        for process in self.processes_of(job):
+        for process in processes:
             with suppress(psutil.Error, OSError, KeyError):
                 values.add(process.environ()[variable])
         return values

@@ -10,7 +10,7 @@ import psutil
 
 from tests.chaos import network, operations
 from tests.chaos.checks import ALERT_S
-from tests.chaos.cluster import TASKS, Cluster
+from tests.chaos.cluster import COUNTS, TASKS, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, at_once, pause, retry
 from tests.chaos.timeline import FAILOVER_S, JOBS
@@ -91,8 +91,17 @@ def suspend(name: str, cluster: Cluster) -> None:
     machine, process = _find(cluster, name)
     # nothing can take the place of the database, so its outage can only be reported
     interrupts = ("db",) if name == "db" else ()
+    elsewhere = None
+    if name == "agent":
+        # earlier drains and failures may have left several instances on this machine
+        elsewhere = COUNTS["shop"] - len(cluster.values_in("shop", "NOMAD_ALLOC_ID", machine))
     with cluster.fault(
-        f"suspend-{name}", machine, disturbs=PROCESSES[name].serves, failover_s=_HUNG_S, interrupts=interrupts
+        f"suspend-{name}",
+        machine,
+        disturbs=PROCESSES[name].serves,
+        failover_s=_HUNG_S,
+        interrupts=interrupts,
+        instances_elsewhere=elsewhere,
     ):
         with _suspended([process]):
             pause(LONG_S if interrupts else BRIEF_S)

@@ -30,6 +30,8 @@ class Step:
     failover_s: float = FAILOVER_S
     #: jobs about which an operation rightly causes an alert.
     alerts: tuple[str, ...] = ()
+    #: if the fault silences a node whose tasks keep running: how many of the shop's instances are elsewhere.
+    instances_elsewhere: int | None = None
 
 
 @dataclass(frozen=True, order=True)

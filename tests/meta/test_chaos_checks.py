@@ -57,6 +57,25 @@ def test_a_request_may_fail_only_while_a_step_excuses_it(steps, down, expected):
     assert found(steps, down) == expected
 
 
+@pytest.mark.parametrize(
+    ("elsewhere", "operations", "job", "down", "is_excused"),
+    [
+        (0, [], "shop", range(19, 40), True),
+        (1, [DEPLOY], "shop", range(19, 40), True),
+        (1, [], "shop", range(19, 40), False),
+        (2, [DEPLOY], "shop", range(19, 40), False),
+        (0, [], "shop", range(11, 40), False),
+        (0, [], "shop", range(19, 60), False),
+        (0, [], "db", range(19, 40), False),
+    ],
+)
+def test_a_silent_node_excuses_only_the_replacement_of_the_last_instances(
+    elsewhere, operations, job, down, is_excused
+):
+    fault = Step("suspend-agent", 10, 80, is_fault=True, instances_elsewhere=elsewhere)
+    assert found([*operations, fault], down, job) == ([] if is_excused else ["outage-in-fault"])
+
+
 def test_an_excuse_covers_only_its_job():
     assert found([BACKUP], [15], job="shop") == ["planned-outage"]
 
