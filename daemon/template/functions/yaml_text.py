@@ -23,7 +23,7 @@ _REAL = re.compile(
     r"(?:[-+]?(?:\.[0-9][0-9_]*|[0-9][0-9_]*(?:\.[0-9_]*)?)(?:[eE][-+]?[0-9]+)?"
     r"|[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))\Z"
 )
-_Resolvers = dict[str, list[tuple[str, Any]]]
+_Resolvers = dict[str | None, list[tuple[str, Any]]]
 
 
 def _resolvers(known: _Resolvers, *dropped: str) -> _Resolvers:
@@ -100,7 +100,7 @@ def to_yaml(value: Any) -> str:
 def _text(dumper: yaml.SafeDumper, value: str) -> yaml.Node:
     """Texts that would be read as something else stand in double quotes."""
     value = bytes_of(value).decode(errors="replace")
-    tag = dumper.resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
+    tag = dumper.resolve(yaml.ScalarNode, value, (True, False))
     plain = "tag:yaml.org,2002:str"
     style = "|" if "\n" in value else '"' if tag != plain else None
     return dumper.represent_scalar(plain, value, style=style)
@@ -109,7 +109,7 @@ def _text(dumper: yaml.SafeDumper, value: str) -> yaml.Node:
 def _number(dumper: yaml.SafeDumper, value: float) -> yaml.Node:
     text = general(value)
     # a whole one looks like an int, and needs no word about its type
-    tag = dumper.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]
+    tag = dumper.resolve(yaml.ScalarNode, text, (True, False))
     return dumper.represent_scalar(tag, text, style=None)
 
 
