@@ -61,7 +61,14 @@ async def test_a_process_lives_while_it_responds_and_is_killed_when_it_hangs(han
         monkeypatch.setattr(module, name, seconds)
     with closing(Pings()) as pings:
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", HELPER, stdin=asyncio.subprocess.PIPE, env=pings.env, pass_fds=[pings.fd]
+            sys.executable,
+            "-c",
+            HELPER,
+            stdin=asyncio.subprocess.PIPE,
+            env=pings.env,
+            pass_fds=[pings.fd],
+            # the kernel sends SIGHUP to a process group that is orphaned while it has a stopped member
+            start_new_session=True,
         )
         await pings.ping()
         responses = asyncio.Semaphore(0)
