@@ -3,8 +3,10 @@
 Theory: the guard starts the command and is a subreaper, so every process that the command starts stays its descendant,
 whatever session or process group it moves to. The guard exits only when it has no descendant left. It ends them when
 the command's first process has exited, when the lock's deadline has passed, and when `var lock` closes their socket or
-is killed. The command stays in the process group of `var lock`, so it keeps the terminal; the guard leaves that group,
-so that a signal to the group does not end it.
+is killed. The command stays in the process group of `var lock`, so it keeps the terminal. The guard leaves that group,
+so that a signal to the group does not end it. It leaves the session as well: a parent in another group of the same
+session would keep the group from being orphaned, and the command's exit would then make the kernel send SIGHUP to all
+of the group, if any member is stopped.
 """
 
 from __future__ import annotations
@@ -186,7 +188,7 @@ def main(fd: str, deadline_s: str, *line: str) -> None:
             outcome = Outcome(problem=f"cannot run {line[0]!r}: {error.strerror}")
         else:
             try:
-                os.setpgid(0, 0)
+                os.setsid()
                 outcome = _watch(tree, orders, float(deadline_s))
             finally:
                 tree.end()

@@ -35,15 +35,16 @@ def is_running(process):
 class Holder:
     """A `var lock`, its command's processes, and those that still ran when it released the lock."""
 
-    def __init__(self, agent, folder, script, **options):
+    def __init__(self, agent, folder, script, caller=(), **options):
         self.folder, self.steps, self.at_release = folder, [], None
         agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
         agent.on(api.VARIABLE_ACQUIRE, api.Empty(index=1))
         agent.on(api.VARIABLE_RENEW, api.Empty(index=1))
         agent.on(api.VARIABLE_RELEASE, self._release)
         words = ["var", "lock", "-address", agent.address, "-ttl", options.pop("ttl", "1h"), "a", script]
+        encamp = [sys.executable, "-c", "from daemon.cli.main import main; raise SystemExit(main())"]
         self.process = subprocess.Popen(
-            [sys.executable, "-c", "from daemon.cli.main import main; raise SystemExit(main())", *words],
+            [*caller, *encamp, *words],
             cwd=folder,
             env={**os.environ, "SHELL": "/bin/sh"},
             text=True,
@@ -128,6 +129,21 @@ def test_what_a_command_leaves_behind_ends_before_the_release(agent, tmp_path):
         holder.process.stdin.write("go\n")
         code, output = holder.ended()
         assert (code, holder.at_release) == (0, []) and "left processes behind" in output
+
+
+def test_the_end_of_the_command_sends_no_sighup_to_the_callers_process_group(agent, tmp_path):
+    """The kernel sends SIGHUP and SIGCONT to a process group that is orphaned while it has a stopped member."""
+    caller = ("sh", "-c", 'sleep 300 >&- 2>&- & echo $! > neighbour; exec "$@"', "sh")
+    script = "echo $$ > step; read line"
+    steps = ("neighbour", "step")
+    with holding(agent, tmp_path, script, steps, caller=caller, stdin=subprocess.PIPE) as holder:
+        neighbour, step = holder.steps
+        wait_for("the guard to leave the group", lambda: os.getpgid(step.ppid()) != holder.process.pid)
+        neighbour.suspend()
+        wait_for("the neighbour to stop", lambda: neighbour.status() == psutil.STATUS_STOPPED)
+        holder.process.stdin.write("go\n")
+        assert holder.ended() == (0, "")
+        assert is_running(neighbour) and neighbour.status() == psutil.STATUS_STOPPED
 
 
 def test_the_command_reads_from_the_terminal_and_gets_ctrl_c_once(agent, tmp_path):
