@@ -10,6 +10,7 @@ briefly for plugins (`hurry`), and those that are late are asked again afterward
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import logging
 import shutil
 import threading
@@ -122,6 +123,9 @@ class Hosts:
         self._thread = threading.Thread(target=self._run, name="encamp-plugins", daemon=True)
         self._owners: list[asyncio.Task[None]] = []
         self._opened: dict[str, HostedPlugin] = {}
+        # a signal cancels the agent's start, but not the thread in which that start has called `open`
+        self._opening = threading.Lock()
+        self._closing: concurrent.futures.Future[None] = concurrent.futures.Future()
         #: until when a start in a hurry waits for plugins, on the monotonic clock; None: there is no hurry.
         self.due_s: float | None = None
 
@@ -155,26 +159,40 @@ class Hosts:
         """Start the processes of these plugins (name -> value of the entry point), and keep them running. Those that
         are recorded and not installed any more are tried, too: they may have left tasks, and may come back.
 
-        Waits until each has said what it brings, or has failed. Takes a limited time.
+        Waits until each has said what it brings, or has failed. Takes a limited time. Returns no plugin once `close`
+        has been called.
         """
+        with self._opening:
+            if not self._closing.done():
+                self._opened = self._load(installed)
+            return self._opened
+
+    def _load(self, installed: dict[str, str]) -> dict[str, HostedPlugin]:
         records = {path.stem: self._read(path.stem) for path in self._directory.glob("*.json")}
         removed = {name: each.value for name, each in records.items() if each and name not in installed}
         if (installed or removed) and not self._thread.is_alive():
             self._thread.start()
-        self._opened = {name: self._begin(name, value) for name, value in {**removed, **installed}.items()}
+        plugins = {name: self._begin(name, value) for name, value in {**removed, **installed}.items()}
         began_s = time.monotonic()
-        for name, plugin in self._opened.items():
+        for name, plugin in plugins.items():
             plugin.is_removed = name in removed
             # with a record the node need not wait long for a plugin that hangs
             limit_s = EXTENDED_MAX * LOAD_S if records.get(name) is None else _KNOWN_S
             if self.due_s is not None:
                 limit_s = self.due_s - _QUESTION_S - began_s
-            with suppress(TimeoutError):
-                self.wait_for(plugin.process.first_outcome(), max(0.0, began_s + limit_s - time.monotonic()))
+            self._wait_until_loaded(plugin, max(0.0, began_s + limit_s - time.monotonic()))
+            if self._closing.done():
+                return {}
             record = Record(value=plugin.process.value, description=plugin.description)
             if not plugin.is_removed and record != records.get(name):
                 self._write(name, record)
-        return self._opened
+        return plugins
+
+    def _wait_until_loaded(self, plugin: HostedPlugin, timeout_s: float) -> None:
+        """The wait also ends when the plugin fails, and when `close` is called."""
+        outcome = asyncio.run_coroutine_threadsafe(plugin.process.first_outcome(), self._loop)
+        concurrent.futures.wait([outcome, self._closing], timeout_s, concurrent.futures.FIRST_COMPLETED)
+        outcome.cancel()
 
     def _begin(self, name: str, value: str) -> HostedPlugin:
         answers = Answers()
@@ -219,7 +237,11 @@ class Hosts:
 
     def close(self) -> None:
         """End all plugins; their tasks continue. Takes a limited time."""
-        if not self._thread.is_alive():
+        if not self._closing.done():
+            self._closing.set_result(None)
+        with self._opening:
+            is_running = self._thread.is_alive()
+        if not is_running:
             self._loop.close()
             return
         for name, plugin in self._opened.items():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import signal
@@ -128,3 +129,26 @@ async def test_a_start_in_a_hurry_does_not_wait_for_a_plugin_that_hangs(tmp_path
     finally:
         hosts.close()
     assert remembered(tmp_path / "records", "moody") == late.description
+
+
+def test_no_plugin_starts_once_the_agent_is_stopping(tmp_path):
+    """The thread that loads the plugins goes on when a signal cancels the agent's start."""
+    hosts = Hosts(tmp_path / "records", logging.getLogger("test.hosts"))
+    hosts.close()
+    assert hosts.open({"moody": "tests.support.third_party_plugins.moody"}) == {}
+
+
+async def test_an_agent_that_is_stopping_does_not_wait_for_a_plugin_to_load(tmp_path, monkeypatch):
+    began = tmp_path / "began"
+    code = f"import signal\nopen({str(began)!r}, 'w').close()\nsignal.pause()\n"
+    (tmp_path / "hanging_plugin.py").write_text(code)
+    monkeypatch.syspath_prepend(tmp_path)
+    hosts = Hosts(tmp_path / "records", logging.getLogger("test.hosts"))
+    opening = asyncio.create_task(asyncio.to_thread(hosts.open, {"hanging": "hanging_plugin"}))
+    try:
+        await eventually(began.exists, "the plugin's import", 60)
+    finally:
+        await asyncio.to_thread(hosts.close)
+    assert await asyncio.wait_for(opening, 10) == {}
+    # a record would shorten the next start's wait for a plugin that has never loaded
+    assert not list(tmp_path.glob("records/*"))
