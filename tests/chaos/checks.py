@@ -46,11 +46,15 @@ def _awaits_replacements(steps: list[Step], request: Request) -> bool:
     """Whether a silent node had the shop's last instances, which get no traffic once they are replaced."""
     if request.job != "shop":
         return False
-    # the disruption budget lets an operation stop one instance
-    stopped = 0 if all(step.is_fault for step in steps) else 1
-    for step in steps:
-        if step.instances_elsewhere is not None and step.instances_elsewhere <= stopped:
-            return EARLIEST_REPLACEMENT_S <= request.start_s - step.start_s <= FAILOVER_S
+    for fault in steps:
+        if fault.instances_elsewhere is None:
+            continue
+        is_beside_operation = any(not step.is_fault and step.end_s >= fault.start_s for step in steps)
+        # the disruption budget lets an operation stop one instance
+        stopped = 1 if is_beside_operation else 0
+        is_being_replaced = EARLIEST_REPLACEMENT_S <= request.start_s - fault.start_s <= FAILOVER_S
+        if is_being_replaced and fault.instances_elsewhere <= stopped:
+            return True
     return False
 
 

@@ -63,6 +63,7 @@ def test_a_request_may_fail_only_while_a_step_excuses_it(steps, down, expected):
         (0, [], "shop", range(19, 40), True),
         (1, [DEPLOY], "shop", range(19, 40), True),
         (1, [], "shop", range(19, 40), False),
+        (1, [Step("deploy", 0, 5)], "shop", range(19, 40), False),
         (2, [DEPLOY], "shop", range(19, 40), False),
         (0, [], "shop", range(11, 40), False),
         (0, [], "shop", range(19, 60), False),
