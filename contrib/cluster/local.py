@@ -97,6 +97,13 @@ def end_relatives(directory: Path) -> None:
         subprocess.run(["umount", "-l", mount], check=False)
 
 
+def delete_namespaces(data_dir: Path) -> None:
+    """Delete the network namespaces of an agent's allocations, which outlive both the agent and its tasks."""
+    for alloc in data_dir.glob("alloc/*"):
+        for namespace in Path("/run/netns").glob(f"*-{alloc.name}"):
+            subprocess.run(["ip", "netns", "delete", namespace.name], check=False)
+
+
 def mounts(directory: Path) -> list[str]:
     """Mount points under a directory, innermost first."""
     lines = Path("/proc/self/mountinfo").read_text().splitlines()
@@ -264,6 +271,8 @@ class LocalCluster:
                 except subprocess.TimeoutExpired:
                     member.kill()
         end_relatives(self.directory)
+        for member in self.members.values():
+            delete_namespaces(member.place / "data")
 
 
 def _quoted(cluster: LocalCluster) -> str:

@@ -16,7 +16,7 @@ from typing import Any
 import psutil
 
 from contrib.cluster import local
-from contrib.cluster.local import end_relatives, mounts, relatives
+from contrib.cluster.local import delete_namespaces, end_relatives, mounts, relatives
 from tests import ROOT
 
 #: everything an agent has to do here takes seconds; a loaded machine may take longer.
@@ -127,6 +127,7 @@ class Agent:
                 self.process.kill()
                 self.process.wait()
         end_relatives(self.directory)
+        delete_namespaces(self.data_dir)
 
     def mounts(self) -> list[str]:
         """Mount points under this agent's directory, innermost first."""

@@ -3,7 +3,6 @@
 import subprocess
 import sys
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import psutil
 import pytest
@@ -86,8 +85,8 @@ def members(folder, count):
                     is_ours = given.get("MACHINES") == str(folder) or given.get("NOMAD_ALLOC_ID") in allocs
                     if is_ours or f"{folder}/" in " ".join([*process.cmdline(), process.cwd()]):
                         process.kill()
-            for namespace in (each for id_ in allocs for each in Path("/run/netns").glob(f"*-{id_}")):
-                subprocess.run(["ip", "netns", "delete", namespace.name], check=False)
+            for data_dir in folder.glob("*/e/data"):
+                local.delete_namespaces(data_dir)
             for mount in reversed(psutil.disk_partitions(all=True)):
                 if mount.mountpoint.startswith(f"{folder}/"):
                     subprocess.run(["umount", "--lazy", mount.mountpoint], check=False)
