@@ -53,7 +53,11 @@ class Asking(Meanwhile):
 
 @contextmanager
 def crowd(site: Hosts, count: int, *servers: str) -> Iterator[list[subprocess.Popen[str]]]:
-    """Processes with so many nodes, which go to these servers, the first one first."""
+    """Processes with so many nodes, which go to these servers, the first one first.
+
+    Each has its own session, because Linux divides the CPU among sessions first. In that of the test workers, a
+    process can get so little of it that its nodes really are silent for longer than the servers allow.
+    """
     addresses = [f"{site.address(server)}:4647" for server in servers]
     key_file = site.cluster.keys / "node.key"
     processes = [
@@ -62,7 +66,7 @@ def crowd(site: Hosts, count: int, *servers: str) -> Iterator[list[subprocess.Po
                 *site.net.at(DESK), sys.executable, "-m", "tests.system.agents.crowd",
                 str(first), str(min(NODES_PER_PROCESS, count - first)), str(BEATING), str(key_file), *addresses,
             ],
-            cwd=ROOT, env=environment(), stdout=subprocess.PIPE, text=True,
+            cwd=ROOT, env=environment(), stdout=subprocess.PIPE, text=True, start_new_session=True,
         )
         for first in range(0, count, NODES_PER_PROCESS)
     ]  # fmt: skip
