@@ -5,9 +5,15 @@ import re
 
 import pytest
 
-from tests.support.csikit import PASSWORD, Site, Storage, user_job, volume_file
+from tests.support.csikit import PASSWORD, Site, Storage, strict_plugin, user_job, volume_file
 
 pytestmark = [pytest.mark.root, pytest.mark.long]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def built_plugin():
+    """The build downloads Go modules, so it must come before a test enters its network namespace."""
+    strict_plugin()
 
 
 @pytest.mark.parametrize("agent", ["", "acl"], indirect=True)
