@@ -18,7 +18,7 @@ import psutil
 from tests.chaos.clients import NOTES, SHOP
 from tests.chaos.cluster import VOLUMES, Cluster, postgres_programs
 from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
-from tests.chaos.programs import Failure, retry, run
+from tests.chaos.programs import Failure, Refusal, retry, run
 from tests.chaos.sandbox import WORK
 from tests.support import s3
 
@@ -148,9 +148,11 @@ def ports(cluster: Cluster) -> None:
 def lookups(cluster: Cluster) -> None:
     """A container of the Compose project resolves another service 1,000 times."""
     machine = cluster.host_of("notes")
-    container = machine.run("docker", "ps", "--quiet", "--filter", "ancestor=notes:musl").split()[0]
+    containers = machine.run("docker", "ps", "--quiet", "--filter", "ancestor=notes:musl").split()
+    if not containers:
+        raise Refusal(f"{machine.name} has no container of the image notes:musl")
     script = "for i in $(seq 1000); do /lookup store || true; done"
-    resolved = len(machine.run("docker", "exec", container, "sh", "-c", script).split())
+    resolved = len(machine.run("docker", "exec", containers[0], "sh", "-c", script).split())
     cluster.timeline.remark(f"{resolved} of 1000 lookups succeeded")
     if resolved < 1000:
         cluster.timeline.report(5, "failed-lookup", "notes", f"only {resolved} of 1000 lookups succeeded")

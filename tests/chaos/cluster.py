@@ -227,11 +227,19 @@ class Cluster:
         return retry(find, 240)
 
     def victim(self) -> Machine:
+        """Waits while a fault has taken the target away, or changed its address. Raises: Failure."""
         if self.target != "leader":
             return self.host_of(self.target)
-        peers = self.read("operator raft list-peers")
-        address = next(peer["Address"] for peer in peers if peer["Leader"])
-        return next(machine for machine in self.machines if f"{machine.private_address}:" in address)
+
+        def find_leader() -> Machine:
+            # not `read`, whose own retry would turn a crash into a failure that is repeated
+            for peer in json.loads(self._type("operator raft list-peers -json")):
+                for machine in self.machines:
+                    if peer["Leader"] and f"{machine.private_address}:" in peer["Address"]:
+                        return machine
+            raise Failure("no machine is the leader at its usual address")
+
+        return retry(find_leader, 240)
 
     def bound_to(self, machine: Machine) -> tuple[str, ...]:
         """The jobs that cannot run without this machine's data. One without a process may be anywhere."""

@@ -14,7 +14,7 @@ from tests.chaos.checks import RESTART_S
 from tests.chaos.clients import SLOW_REQUEST_S
 from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
 from tests.chaos.machine import Machine
-from tests.chaos.programs import Refusal, expect, pause, retry, wait_until
+from tests.chaos.programs import Failure, Refusal, expect, pause, retry, wait_until
 
 
 def quiet(_: Cluster) -> None:
@@ -125,9 +125,22 @@ def rename_group(cluster: Cluster) -> None:
         expect("the end of the old group", lambda: cluster.values_in("shop", "NOMAD_GROUP_NAME") == {"site"})
 
 
+def _oldest_instance(cluster: Cluster) -> psutil.Process:
+    """Waits while a fault has ended all of them. Raises: Failure."""
+
+    def find() -> psutil.Process:
+        processes = cluster.processes_of("shop")
+        # a process that has just started has no signal handlers yet
+        if not processes or not cluster.clients.shop_instances():
+            raise Failure("no instance of the shop responds")
+        return min(processes, key=lambda process: process.create_time())
+
+    return retry(find, 240)
+
+
 def sick(cluster: Cluster) -> None:
     """The oldest instance fails its check. An operation that does not replace it must wait for its recovery."""
-    process = min(cluster.processes_of("shop"), key=psutil.Process.create_time)
+    process = _oldest_instance(cluster)
     with cluster.operation("sick", alerts=("shop",)), suppress(psutil.NoSuchProcess):
         process.send_signal(signal.SIGUSR1)
         wait_until(lambda: not process.is_running(), 60)
