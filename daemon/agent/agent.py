@@ -385,11 +385,13 @@ class Agent:
         if self._name is not None:
             self._name.release()
         await self._http.close()
+        drivers_in_use = None
         if self._node is not None:
             await self._node.stop(kill_tasks=self.config.dev)
+            drivers_in_use = self._node.drivers_in_use()
             self._node = None
         if self._plugins is not None:
-            await asyncio.to_thread(self._plugins.close)
+            await asyncio.to_thread(self._plugins.close, drivers_in_use)
             self._plugins = None
         while self._listeners:
             await self._listeners.pop().close()

@@ -135,6 +135,7 @@ class NodeAgent:
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
         self._has_parts = False
+        self._is_restored = False
         self._consul: ConsulFront | None = None
         self._mesh: Mesh | None = None
         self.ingress: NodeIngress | None = None
@@ -192,6 +193,13 @@ class NodeAgent:
         living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
         published = [each for placed in living for each in plan.published(placed.alloc, placed.group)]
         return self._machine.networks.mapped(), published
+
+    def drivers_in_use(self) -> set[str] | None:
+        """The drivers of the allocations that have not ended, or None if the local state has not been read."""
+        if not self._is_restored:
+            return None
+        living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
+        return {task.driver for placed in living for task in placed.group.tasks}
 
     def _volume_paths(self) -> dict[str, bool]:
         static = self.config.client.host_volumes.values()
@@ -416,6 +424,7 @@ class NodeAgent:
         await self._watcher.load(self._store)
         self._machine.clock.reach(max((stored.record.told_ns for stored in known), default=0))
         self._allocations.restore(known)
+        self._is_restored = True
         # first, because tasks may need their networks to end cleanly
         await self._drivers.destroy_orphans()
         await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})

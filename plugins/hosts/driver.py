@@ -73,7 +73,7 @@ class HostedDriver(Driver):
         self._made_for = 0
         self._making = asyncio.Lock()
         self.plugin.answers.emit[self.name] = context.emit
-        self.plugin.drivers.append((self._handles, context.data_dir))
+        self.plugin.data_dirs.append(context.data_dir)
         schema = self.facts.plugin_config
         common, self._own_config = split(context.config, type_of(schema) if schema is not None else None)
         self._settings = decode(CommonSettings, common)
@@ -181,7 +181,6 @@ class HostedDriver(Driver):
         self._untaken.discard(task_id)
 
     async def _recover(self, handle: TaskHandle) -> None:
-        self.plugin.is_needed = True
         try:
             await self._ask("recover", type(None), handle)
             self._forget(handle.task_id)

@@ -76,18 +76,16 @@ class HostedPlugin:
         self.process = process
         self.answers = answers
         self._record = record
-        #: it is not installed any more, and was needed by a task since the agent's start.
-        self.is_removed = self.is_needed = False
+        #: it was no longer installed when the agent started.
+        self.is_removed = False
         self.had_own_folder = packages.folder_of(process.name) is not None
-        #: for each of its drivers: the ids of its tasks, and its data directory.
-        self.drivers: list[tuple[Collection[str], Path]] = []
+        #: the data directory of each of its drivers.
+        self.data_dirs: list[Path] = []
 
     @property
-    def is_obsolete(self) -> bool:
-        """It is not installed any more, and no task needs it."""
-        if self.had_own_folder and packages.folder_of(self.process.name) is None:
-            return not any(tasks for tasks, _ in self.drivers)
-        return self.is_removed and not self.is_needed
+    def is_uninstalled(self) -> bool:
+        """It was removed before the agent started, or by `plugin remove` since."""
+        return self.is_removed or (self.had_own_folder and packages.folder_of(self.process.name) is None)
 
     @property
     def description(self) -> Description:
@@ -163,8 +161,9 @@ class Hosts:
         has been called.
         """
         with self._opening:
-            if not self._closing.done():
-                self._opened = self._load(installed)
+            if self._closing.done():
+                return {}
+            self._opened = self._load(installed)
             return self._opened
 
     def _load(self, installed: dict[str, str]) -> dict[str, HostedPlugin]:
@@ -230,13 +229,22 @@ class Hosts:
     def _forget(self, plugin: HostedPlugin) -> None:
         (self._directory / f"{plugin.process.name}.json").unlink(missing_ok=True)
         shutil.rmtree(self.cache_of(plugin), ignore_errors=True)
-        for _, data_dir in plugin.drivers:
+        for data_dir in plugin.data_dirs:
             # what a driver has stored there may be the data of its tasks
             with suppress(OSError):
                 data_dir.rmdir()
 
-    def close(self) -> None:
-        """End all plugins; their tasks continue. Takes a limited time."""
+    def _forget_unused(self, drivers_in_use: Collection[str]) -> None:
+        needed = {*drivers_in_use, *self._configured}
+        for plugin in self._opened.values():
+            if plugin.is_uninstalled and needed.isdisjoint(_names(plugin.description)):
+                self._forget(plugin)
+
+    def close(self, drivers_in_use: Collection[str] | None = None) -> None:
+        """End all plugins; their tasks continue. Takes a limited time.
+
+        A removed plugin is forgotten if it has none of the `drivers_in_use`. If those are unknown, all records stay.
+        """
         if not self._closing.done():
             self._closing.set_result(None)
         with self._opening:
@@ -250,9 +258,8 @@ class Hosts:
                 self._write(
                     name, record
                 )  # it has loaded after the agent's start, and is used from the next one on
-            is_configured = not _names(plugin.description).isdisjoint(self._configured)
-            if plugin.is_obsolete and not is_configured:
-                self._forget(plugin)
+        if drivers_in_use is not None:
+            self._forget_unused(drivers_in_use)
 
         async def end() -> None:
             for owner in self._owners:

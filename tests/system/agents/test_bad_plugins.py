@@ -3,6 +3,7 @@ tasks, and people are told which one it was."""
 
 from __future__ import annotations
 
+import fcntl
 import json
 import time
 from collections.abc import Iterator
@@ -152,6 +153,12 @@ def test_tasks_of_a_plugin_that_is_gone_stay_known_and_are_taken_back(
     member.stop()
     assert member.process is not None
     member.process.wait(40)
+    # this start fails after it has loaded the plugins, and before it knows which of them have tasks
+    with (member.place / "data/client/lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        member.start()
+        assert member.process.wait(60) != 0
+    assert "another agent uses" in (member.place / "agent.log").read_text()
     member.start()
 
     def note() -> str:

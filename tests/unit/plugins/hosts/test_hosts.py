@@ -132,21 +132,21 @@ def hosts(tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_removed_plugin_is_remembered_while_its_tasks_need_it(hosts, tmp_path):
+@pytest.mark.parametrize("in_use", [{"plain", "docker"}, None], ids=["used", "unknown"])
+def test_a_removed_plugin_is_remembered_while_tasks_may_need_it(hosts, tmp_path, in_use):
     first = hosts()
     assert first.open({"plain": PLAIN})["plain"].description.drivers[0].name == "plain"
-    first.close()
+    first.close(drivers_in_use=())
     record = tmp_path / "plugins/plain.json"
     assert record.exists()
     again = hosts()
     plugin = again.open({})["plain"]
     assert plugin.is_removed and plugin.description.drivers[0].name == "plain"
-    plugin.is_needed = True
-    again.close()
+    again.close(in_use)
     assert record.exists()
     last = hosts()
     last.open({})
-    last.close()
+    last.close(drivers_in_use={"docker"})
     assert not record.exists()
 
 
@@ -158,7 +158,7 @@ def test_settings_of_a_removed_plugin_do_not_keep_the_agent_from_starting(hosts,
     for installed in ({"package": PLAIN}, {}):
         agents = hosts("plain")
         agents.open(installed)
-        agents.close()
+        agents.close(drivers_in_use=())
         assert load_config([file], dev=True).plugins["plain"] == {"enabled": True}
 
 
