@@ -162,6 +162,19 @@ class Engine:
             self.kick()
             await self.applier.progressed.wait_past(self.applier.progressed.value, self._options.tick_s)
 
+    async def flush(self) -> None:
+        """Wait until the disk has every entry of the log. Raises: Unavailable when that takes too long."""
+        timeout_s = self._options.flush_timeout_s
+        deadline_s = self._loop.time() + timeout_s
+        while self.core.persisted_index < self.core.last_index:
+            if self._loop.time() >= deadline_s:
+                why = self.fault or self.full or f"the write has taken over {timeout_s:g} s"
+                raise Unavailable(
+                    f"the newest entries of the log {self._where} are not on disk ({why}), so nothing was changed; "
+                    "check that disk, and try again"
+                )
+            await asyncio.sleep(self._options.tick_s)
+
     async def save(self) -> None:
         """Take a last snapshot, if that makes the next start much faster."""
         await self._snapshotter.finish(self._snapshot_if_due)

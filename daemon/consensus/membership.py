@@ -122,7 +122,12 @@ class Membership:
 
         For an operator whose other servers are permanently lost, and for logs from versions that supported only one
         server.
+
+        Raises: Unavailable when the disk does not take the newest entries.
         """
+        if self.engine is not None:
+            # the other servers can commit an entry before this disk has it, and the state is rebuilt from the disk
+            await self.engine.flush()
         store = self.store
         self.initial = None
         await self._stop_engine()

@@ -57,6 +57,8 @@ class LogOptions(Strict, frozen=True, kw_only=True):
     pin_s: float = 10.0
     #: time for which a linearizable read waits for the other servers.
     read_timeout_s: float = 5.0
+    #: time for which a recovery waits until the disk has the whole log.
+    flush_timeout_s: float = 10.0
     #: time limits at shutdown: for writing what is queued, for a last snapshot, and for releasing the disk.
     close_timeout_s: float = 10.0
     save_timeout_s: float = 5.0

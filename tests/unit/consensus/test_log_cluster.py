@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 
 import pytest
 
@@ -264,6 +265,52 @@ async def test_one_server_goes_on_alone_and_the_others_stay_away(cluster):
         cluster.cut(log, False)
     await cluster.leader(but=survivor)  # the old ones agree among themselves, and are another cluster
     assert survivor.is_leader and jobs(survivor) == 2 and all(jobs(log) == 1 for log in lost)
+
+
+@pytest.fixture
+async def stalled_survivor(cluster, monkeypatch, request):
+    """A server that has applied three jobs which its disk has not written, and the event that frees the disk."""
+    logs = await cluster.found(options=LogOptions(tick_s=0.05, flush_timeout_s=request.param))
+    leader = await cluster.leader()
+    await until(lambda: all(log.core.persisted_index == leader.core.last_index for log in logs))
+    survivor = next(log for log in logs if log is not leader)
+    disk_works = threading.Event()
+    append = survivor.membership.store.append
+
+    def stalled_append(*arguments):
+        disk_works.wait(60)
+        append(*arguments)
+
+    monkeypatch.setattr(survivor.membership.store, "append", stalled_append)
+    for count in (1, 2, 3):
+        await leader.propose(register(count))
+        # otherwise all three could share the write that is already under way
+        await until(lambda count=count: jobs(survivor) == count)
+    cluster.cut(survivor)
+    yield survivor, disk_works
+    disk_works.set()
+
+
+@pytest.mark.parametrize("stalled_survivor", [60], indirect=True, ids=["long timeout"])
+async def test_recovery_keeps_the_entries_that_a_slow_disk_has_yet_to_write(stalled_survivor):
+    survivor, disk_works = stalled_survivor
+    asyncio.get_running_loop().call_later(0.1, disk_works.set)
+    await survivor.membership.recover_alone(ServerRecord(id=survivor.server_id))
+    assert survivor.is_leader and jobs(survivor) == 3
+
+
+@pytest.mark.parametrize("stalled_survivor", [0.01], indirect=True, ids=["short timeout"])
+async def test_recovery_is_refused_until_a_hanging_disk_works_again(stalled_survivor):
+    survivor, disk_works = stalled_survivor
+    record = ServerRecord(id=survivor.server_id)
+    before = survivor.cluster_id
+    with pytest.raises(Unavailable, match="nothing was changed"):
+        await asyncio.wait_for(survivor.membership.recover_alone(record), 5)
+    assert survivor.cluster_id == before and jobs(survivor) == 3
+    disk_works.set()
+    await until(lambda: survivor.core.persisted_index == survivor.core.last_index)
+    await survivor.membership.recover_alone(record)
+    assert survivor.is_leader and jobs(survivor) == 3
 
 
 def entry(index, term):
