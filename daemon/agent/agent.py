@@ -174,7 +174,11 @@ class Agent:
         check_addresses(self.config)
         cluster, ports, self._sockets = await open_ports(self.config, self._keys, self.data_dir)
         config = msgspec.structs.replace(server_config(self.config, self.data_dir), cluster=cluster)
-        ports = dataclasses.replace(ports, wrapping_keys=wrapping_keys(self._keys, self.data_dir))
+        ports = dataclasses.replace(
+            ports,
+            wrapping_keys=wrapping_keys(self._keys, self.data_dir),
+            waiting_connections=self._waiting_connections,
+        )
         self._server = Server(config, ports)
         self._server.page_url = self._http.page_url
         await self._server.start(self._dispatcher, on_fatal=self._die)
@@ -329,6 +333,9 @@ class Agent:
             if listener.transport == caller.transport:
                 return listener.peer(caller.peer)
         return None
+
+    def _waiting_connections(self) -> int:
+        return sum(listener.waiting_connections() for listener in self._listeners)
 
     def _review(self, keys: tuple[str, ...] | None) -> None:
         """Apply changed permissions of these keys to all connections."""

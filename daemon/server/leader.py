@@ -76,6 +76,7 @@ class Leader:
         me: Callable[[], ServerRecord],
         on_failure: Callable[[str, BaseException], None],
         pool: Callable[[], Sequence[MemberInfo]] = tuple,
+        waiting_connections: Callable[[], int],
         regions: RegionRouter,
         encrypter: Encrypter,
         tokens: TokenStore,
@@ -93,7 +94,11 @@ class Leader:
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
         self.mass_loss = add(MassLossController(context))
-        self.nodes = add(HeartbeatController(context, config.server, self.mass_loss.holds, log_.members))
+        self.nodes = add(
+            HeartbeatController(
+                context, config.server, self.mass_loss.holds, log_.members, waiting_connections
+            )
+        )
         self.autopilot = add(AutopilotController(context, log_, me, pool))
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))

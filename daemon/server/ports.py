@@ -43,6 +43,8 @@ class ServerPorts:
     #: (address, what the other side may call back) -> a connection to another server's RPC.
     connect: Callable[[str, Dispatcher], Connection] | None = None
     resolve: Resolve = as_they_are
+    #: how many connections wait in the accept queue of the RPC port.
+    waiting_connections: Callable[[], int] = lambda: 0
     #: makes this server's member of the region's pool; None: it does not gossip.
     gossip: MakeGossip | None = None
     #: the same for the pool of all regions.

@@ -298,6 +298,7 @@ class Server:
             me=lambda: self.directory.record(log_),
             on_failure=self._failed,
             pool=self._in_pool,
+            waiting_connections=self.ports.waiting_connections,
             regions=self.regions,
             encrypter=self.encrypter,
             tokens=self.tokens,

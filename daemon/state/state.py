@@ -62,7 +62,7 @@ class State:
 
     def __init__(self, tables: Tables | None = None) -> None:
         self._tables = tables or Tables()
-        #: not replicated, so no log entry may read it: silent nodes that this leader spares after an outage.
+        #: not replicated, so no log entry may read it: silent nodes that this leader spares for now.
         self.unheard_nodes: frozenset[str] = frozenset()
         #: not replicated either: nodes whose heartbeat is overdue, although they are not down yet.
         self.overdue_nodes: frozenset[str] = frozenset()

@@ -24,6 +24,7 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, Kind, encode_header, frames_of
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import SendFrame
+from daemon.rpc.transport.accept_queue import bind_tcp, queue_length
 from daemon.rpc.transport.curve import Authenticator, Credentials, read_proof, receive
 from daemon.rpc.transport.disconnect import address_of, disconnect
 from daemon.rpc.transport.endpoint import endpoint
@@ -84,6 +85,7 @@ class Listener:
         self._identify = identify or self._servers_only
         self._context = zmq.Context(io_threads=1)
         self._socket: zmq.Socket[bytes] | None = None
+        self._listening_fd: int | None = None
         self._pump: Pump | None = None
         self._authenticator: Authenticator | None = None
         self._connections: dict[bytes, _Connection] = {}
@@ -147,7 +149,7 @@ class Listener:
 
     def _bind(self, socket: zmq.Socket[bytes], address: Address) -> None:
         if address.transport != "ipc":
-            socket.bind(endpoint(socket, address))
+            self._listening_fd = bind_tcp(socket, endpoint(socket, address))
             return
         path = Path(address.target)
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -159,6 +161,10 @@ class Listener:
         finally:
             os.umask(before)
         self._path = path
+
+    def waiting_connections(self) -> int:
+        """How many TCP connections this listener has yet to accept."""
+        return 0 if self._listening_fd is None else queue_length(self._listening_fd)
 
     def peer(self, number: int) -> Peer | None:
         """The connection with this number (`Caller.peer`), as long as it exists."""
@@ -307,6 +313,7 @@ class Listener:
     async def close(self) -> None:
         """End all calls, close the socket, and remove the ipc socket file. Idempotent."""
         self.on_gone = lambda caller: None
+        self._listening_fd = None
         self._flush()
         for part in (self._pump, self._preauth_limit, self._idle_timeouts):
             if part is not None:

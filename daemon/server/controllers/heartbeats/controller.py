@@ -21,6 +21,7 @@ from daemon.server.controllers.base import Controller
 from daemon.server.controllers.heartbeats.grace import Arrivals
 from daemon.server.controllers.heartbeats.heartbeat import Heartbeats
 from daemon.server.controllers.heartbeats.liveness import is_excused, status_of_silent
+from daemon.server.controllers.heartbeats.overload import Overload
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_nodes
 from daemon.server.nodes import evals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
@@ -43,6 +44,7 @@ class HeartbeatController(Controller):
         settings: ServerSettings,
         holds: Callable[[Sequence[Node], int], set[str]],
         servers: Callable[[], Sequence[PeerStatus]],
+        waiting_connections: Callable[[], int],
     ) -> None:
         """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
         super().__init__(context)
@@ -52,6 +54,8 @@ class HeartbeatController(Controller):
         self.arrivals = Arrivals()
         self._choose_held = holds
         self._servers = servers
+        self._waiting_connections = waiting_connections
+        self._overload = Overload()
         self._agents = DuplicateAgents()
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
         self._unverified: set[str] = set()
@@ -145,22 +149,40 @@ class HeartbeatController(Controller):
         return is_due
 
     async def reconcile(self) -> float:
-        """Mark silent nodes. While this event loop is late or a crowd connects, all nodes get more time."""
+        """Mark silent nodes. While this server is overloaded or a crowd connects, all nodes get more time."""
         loop = asyncio.get_running_loop()
-        beats = self.heartbeats
         now_s = self._context.clock.mono_s()
         self._credit_delays(now_s, loop.time())
+        if self._overload.note(self._waiting_connections(), now_s):
+            log.warning(
+                "the RPC port is overloaded, so silent nodes are not marked as down for now; "
+                "if this recurs, give the servers more CPU"
+            )
+        self._publish_silence(now_s)
+        if not self._overload.spares_nodes(now_s):
+            await self._mark_expired(now_s)
+        self._idle_since_s = loop.time()
+        return INTERVAL_S
+
+    def _publish_silence(self, now_s: float) -> None:
+        """Tell views, alerts and planned work which nodes are silent without being marked."""
         state = self._context.state
-        if (unheard := frozenset(beats.spared(now_s))) != state.unheard_nodes:
+        expired = self.heartbeats.peek_expired(now_s)
+        if not self._overload.spares_nodes(now_s):
+            # nodes that were spared must not seem healthy just before they are marked
+            expired &= state.unheard_nodes
+        unheard = expired.union(self.heartbeats.spared(now_s))
+        if unheard != state.unheard_nodes:
             state.unheard_nodes = unheard
-        state.overdue_nodes = beats.overdue(now_s)
+        state.overdue_nodes = self.heartbeats.overdue(now_s)
+
+    async def _mark_expired(self, now_s: float) -> None:
+        beats = self.heartbeats
         reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
         await self._mark_all(beats.expired(now_s), reason)
         reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"
         await self._mark_all(beats.not_back(now_s), reason)
         await self._mark_all(self._not_restarted(), "its agent has stopped and has not returned in time")
-        self._idle_since_s = loop.time()
-        return INTERVAL_S
 
     def _credit_delays(self, now_s: float, loop_time_s: float) -> None:
         """Give all nodes the time by which the event loop was late, or during which many nodes were connecting."""

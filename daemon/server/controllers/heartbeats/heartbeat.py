@@ -110,12 +110,16 @@ class Heartbeats:
         """Like `expired`, for nodes that have lost their connection, and have not returned."""
         return self._expired(self._left, now_s)
 
+    def peek_expired(self, now_s: float) -> frozenset[str]:
+        """The nodes of `expired` and `not_back`, but they are still watched."""
+        tables = (self._seen, self._left, self._awaited)
+        return frozenset(node_id for table in tables for node_id in self._past_expiry(table, now_s))
+
+    def _past_expiry(self, table: dict[str, float], now_s: float) -> list[str]:
+        return list(takewhile(lambda node_id: now_s - self._credit_s - table[node_id] > self.expiry_s, table))
+
     def _expired(self, table: dict[str, float], now_s: float) -> list[str]:
-        gone: list[str] = []
-        for node_id, at in table.items():
-            if now_s - self._credit_s - at <= self.expiry_s:
-                break
-            gone.append(node_id)
+        gone = self._past_expiry(table, now_s)
         for node_id in gone:
             del table[node_id]
         return sorted(gone)
