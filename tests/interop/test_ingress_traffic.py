@@ -238,7 +238,8 @@ def test_another_caddy_takes_over_with_open_ports(machines):
     program.symlink_to(shutil.which("false"))
     node.restart_agent(meanwhile=lambda: None)
     wait_for("the report", lambda: "does not work" in node.as_root("alerts", code=None), 120)
-    assert "degraded" in node.as_root("route", "list", code=None)
+    # the route is pending until the previous Caddy has started again and loaded it
+    wait_for("a degraded route", lambda: "degraded" in node.as_root("route", "list", code=None), 60)
     run(node, routed(route=PLAIN, version="2"))
     assert Browser(desk, node).wait()["version"] == "2"
 
