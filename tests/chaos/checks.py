@@ -14,8 +14,6 @@ RESTART_S = 45
 RECOVERY_S = 90
 #: the notifier's default `after`, and as long again to notice the outage and to send the message.
 ALERT_S = 120
-#: the default, which the database has.
-HEALTHY_DEADLINE_S = 300
 #: an outage that is shorter justifies no alert, and may be over before the job's health shows it.
 NOTICEABLE_S = 45
 #: failed requests that are closer together belong to one incident.
@@ -111,25 +109,13 @@ def open_alerts(messages: list[Message]) -> list[Message]:
     return [message for message in latest.values() if message.status == "firing"]
 
 
-def _alert_limit_s(steps: list[Step], outage: Outage) -> float:
-    """An instance that hangs while an operation starts it looks like a slow one until its `healthy_deadline`."""
-    causes = [step for step in steps if outage.job in step.interrupts]
-    is_planned = any(not step.is_fault and step.start_s <= outage.start_s <= step.end_s for step in causes)
-    for step in causes:
-        delay_s = step.start_s - outage.start_s
-        if is_planned and step.name == f"suspend-{outage.job}" and 0 <= delay_s <= RESTART_S:
-            return HEALTHY_DEADLINE_S + ALERT_S
-    return ALERT_S
-
-
 def _unreported(timeline: Timeline, outage: Outage) -> Iterator[Violation]:
-    limit_s = _alert_limit_s(timeline.steps, outage)
-    if outage.seconds <= limit_s:
+    if outage.seconds <= ALERT_S:
         return
-    due_s = outage.start_s + limit_s
+    due_s = outage.start_s + ALERT_S
     received = [message for message in timeline.messages if message.time_s <= due_s]
     if not any(alert.job == outage.job for alert in open_alerts(received)):
-        message = f"it was down for {outage.seconds:.0f} s, and no alert about it was open after {limit_s} s"
+        message = f"it was down for {outage.seconds:.0f} s, and no alert about it was open after {ALERT_S} s"
         yield timeline.violation(2, "unreported-outage", outage.job, due_s, message)
 
 

@@ -9,10 +9,10 @@ from typing import NamedTuple
 import psutil
 
 from tests.chaos import network, operations
-from tests.chaos.checks import ALERT_S, HEALTHY_DEADLINE_S, open_alerts
+from tests.chaos.checks import ALERT_S
 from tests.chaos.cluster import COUNTS, TASKS, Cluster
 from tests.chaos.machine import Machine
-from tests.chaos.programs import Failure, at_once, pause, retry, wait_until
+from tests.chaos.programs import Failure, at_once, pause, retry
 from tests.chaos.timeline import FAILOVER_S, JOBS
 from tests.support.disks import Disk
 
@@ -105,14 +105,6 @@ def suspend(name: str, cluster: Cluster) -> None:
     ):
         with _suspended([process]):
             pause(LONG_S if interrupts else BRIEF_S)
-            if interrupts:
-                # if an operation was starting the task, the alert is due that much later
-                wait_until(lambda: _is_served_or_reported(cluster, name), HEALTHY_DEADLINE_S)
-
-
-def _is_served_or_reported(cluster: Cluster, job: str) -> bool:
-    alerts = open_alerts(cluster.timeline.messages)
-    return cluster.clients.is_served(job) or any(alert.job == job for alert in alerts)
 
 
 def drain_beside_hung(cluster: Cluster) -> None:

@@ -21,11 +21,9 @@ CRASH = Step("kill-db", 10, 200, is_fault=True, disturbs=("db",))
 POWER_LOSS = Step("power-loss", 10, 200, is_fault=True, interrupts=("db",))
 
 
-def timeline(steps, down=(), job="db", seconds=400, **more):
+def timeline(steps, down=(), job="db", **more):
     """One request a second, of which those at the times in `down` fail."""
-    requests = [
-        Request(time_s, time_s + 0.1, job, "503" if time_s in down else "") for time_s in range(seconds)
-    ]
+    requests = [Request(time_s, time_s + 0.1, job, "503" if time_s in down else "") for time_s in range(400)]
     return Timeline(steps, requests, **more)
 
 
@@ -95,22 +93,6 @@ def test_an_excuse_covers_only_its_job():
 )
 def test_a_long_outage_needs_an_open_alert_about_its_job(messages, expected):
     assert found([POWER_LOSS], range(11, 210), messages=messages) == expected
-
-
-@pytest.mark.parametrize(
-    ("fault", "fault_s", "down_s", "alert_s", "expected"),
-    [
-        pytest.param("suspend-db", 15, 12, 400, [], id="hangs-while-it-starts"),
-        pytest.param("suspend-db", 15, 12, 440, ["unreported-outage"], id="after-the-deadline"),
-        pytest.param("suspend-db", 5, 6, 400, ["unreported-outage"], id="hung-before"),
-        pytest.param("suspend-db", 15, 16, 400, ["unreported-outage"], id="served-until-the-fault"),
-        pytest.param("suspend-db", 30, 29, 400, ["unreported-outage"], id="served-after-the-operation"),
-        pytest.param("power-loss", 15, 12, 400, ["unreported-outage"], id="visible-failure"),
-    ],
-)
-def test_only_a_hang_in_a_planned_start_may_be_reported_later(fault, fault_s, down_s, alert_s, expected):
-    steps = [BACKUP, Step(fault, fault_s, 470, is_fault=True, interrupts=("db",))]
-    assert found(steps, range(down_s, 470), seconds=500, messages=[alert(alert_s)]) == expected
 
 
 @pytest.mark.parametrize(("time_s", "expected"), [(15, []), (70, ["shown-healthy"]), (105, [])])
