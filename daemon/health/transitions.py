@@ -75,8 +75,10 @@ class Transitions:
         ):
             return False
         usual_ns = self._usual_start_ns(alloc)
-        if not is_group_down or usual_ns is None or was_paused(alloc):
+        if not is_group_down or usual_ns is None:
             return True
+        if was_paused(alloc):
+            return not self._is_slow_since_launch(alloc, usual_ns)
         if any(_last_run_ns(task) < usual_ns + 2 * _STALL_NS for task in restarted):
             return False  # it may be restarted faster than it can come up
         return not self._is_slower_than(usual_ns, max(task.last_restart_ns for task in restarted))
@@ -92,10 +94,14 @@ class Transitions:
         unproven = [each for each in chain if not self._may_have_served(each)]
         if unproven and self._deadlines.has_passed(unproven[-1].create_time_ns + limit_ns):
             return False
-        # `alloc stop` is an order, and no deployment or drain watches over its replacement
-        if not (chain[-1].desired_transition.is_order and is_group_down):
+        if not is_group_down:
             return True
         usual_ns = self._usual_start_ns(chain[-1])
+        if not chain[-1].desired_transition.is_order:
+            if usual_ns is None or alloc.job_version != chain[-1].job_version:
+                return True
+            return not self._is_slow_since_launch(alloc, usual_ns)
+        # `alloc stop` is an order, and no deployment or drain watches over its replacement
         if usual_ns is None and any(task.started_at_ns for task in self._main_tasks(alloc)):
             return True
         first = unproven[-1] if unproven else alloc
@@ -145,6 +151,13 @@ class Transitions:
 
     def _is_slower_than(self, usual_ns: int, since_ns: int) -> bool:
         return self._deadlines.has_passed(since_ns + usual_ns + _STALL_NS)
+
+    def _is_slow_since_launch(self, alloc: Allocation, usual_ns: int) -> bool:
+        """Counts from when its main tasks run: no earlier start tells how long a copy or an image pull takes."""
+        tasks = self._main_tasks(alloc)
+        if not tasks or any(task.state is TaskStateName.PENDING for task in tasks):
+            return False
+        return self._is_slower_than(usual_ns, max(task.started_at_ns for task in tasks))
 
     def _lacks_input(self, alloc: Allocation) -> bool:
         """Whether a template keeps waiting for something, such as a variable that was purged."""

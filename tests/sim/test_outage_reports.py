@@ -19,10 +19,13 @@ from daemon.model.policies import (
     RestartPolicy,
 )
 from plugins.driver import ExitResult
+from tests.sim.guarantees import backups
 from tests.sim.mixed import operations
 from tests.sim.mixed.applications import Application, as_system_job, service_job
 from tests.sim.mixed.on_call import OnCall
 from tests.sim.mixed.story import story
+from tests.sim.tasks import SimDriver
+from tests.sim.volume_data import VolumeData
 
 SHOP = Application("shop", count=3, start_s=4, has_variable=True, deadline_s=300)
 SINGLE = dataclasses.replace(SHOP, count=1)
@@ -77,6 +80,23 @@ async def drain(user):
 
 async def back_up(user):
     await user.back_up(user.app, 0)
+
+
+async def restore(user):
+    """It needs a backup."""
+    await user.restore(user.app, 0)
+
+
+async def move(user):
+    await user.perform(operations.move)
+
+
+async def evacuate(user):
+    await user.drain(user.tasks[0], move_volumes=True)
+
+
+async def reschedule(user):
+    await user.call(api.JOB_RESTART, api.JobRestartRequest(job_id="shop", reschedule=True))
 
 
 # ---- services ----
@@ -177,6 +197,26 @@ async def test_a_start_that_has_hung_does_not_excuse_the_next_one(user):
         await user.until(lambda: on_call.firing, 120)
         user.world.hanging_prestarts.clear()
         await on_call.hears_of_recovery()
+
+
+@thorough
+@pytest.mark.parametrize("operation", [back_up, restore, move, evacuate, reschedule, stop_allocation])
+@story(DATABASE)
+async def test_a_database_that_hangs_when_planned_work_starts_it_again(user, operation):
+    await back_up(user)
+    await asyncio.sleep(120)
+    on_call = await OnCall.begin(user)
+    before = user.tasks
+    work = asyncio.ensure_future(operation(user))
+    await user.until(lambda: user.tasks and user.tasks != before, 60)
+    [task] = user.tasks
+    assert not task.responds
+    task.hang()
+    outage_s = user.observer.now_s - before[0].responded_until_s
+    await on_call.is_told(JOB, "0 of 1", within_s=120 - outage_s, severity="critical")
+    task.resume()
+    await on_call.hears_of_recovery()
+    await work
 
 
 async def reboot(user):
@@ -708,7 +748,9 @@ async def test_a_harmless_event_sends_nothing(user, event):
 
 
 @thorough
-@pytest.mark.parametrize("event", [rolling_update, template_restart, stop_allocation, back_up, drain])
+@pytest.mark.parametrize(
+    "event", [rolling_update, template_restart, stop_allocation, reschedule, back_up, move, drain, evacuate]
+)
 @story(dataclasses.replace(DATABASE, start_s=100))
 async def test_planned_work_on_a_slow_database_is_never_even_listed(user, event):
     work = asyncio.ensure_future(event(user))
@@ -716,3 +758,35 @@ async def test_planned_work_on_a_slow_database_is_never_even_listed(user, event)
         assert await user.alert_ids() == []
         await asyncio.sleep(0.25)
     await work
+
+
+@thorough
+@pytest.mark.parametrize("event", [back_up, move])
+@pytest.mark.parametrize(("owner", "step"), [(VolumeData, "take_time"), (SimDriver, "start")])
+@story(DATABASE)
+async def test_a_long_copy_or_image_pull_is_no_slow_start(user, monkeypatch, event, owner, step):
+    original = getattr(owner, step)
+
+    async def delayed(*arguments):
+        await asyncio.sleep(50)
+        return await original(*arguments)
+
+    monkeypatch.setattr(owner, step, delayed)
+    # the checker's limit assumes quick steps, so it grows by the same delay
+    monkeypatch.setattr(backups, "_RESUME_S", backups._RESUME_S + 50)
+    [before] = user.tasks
+    work = asyncio.ensure_future(event(user))
+    for _ in range(400):
+        assert await user.alert_ids() == []
+        await asyncio.sleep(1)
+    await work
+    [after] = user.tasks
+    assert after.started_s - before.ended_s >= 50
+
+
+@thorough
+@story(DATABASE)
+async def test_a_new_version_of_a_database_may_start_more_slowly(user):
+    on_call = await OnCall.begin(user)
+    await slow_start(user)
+    await on_call.hears_nothing(200)
