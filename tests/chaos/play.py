@@ -93,7 +93,10 @@ def _servers_respond(cluster: Cluster) -> bool:
 
 def _repeat_failed_backup(cluster: Cluster) -> None:
     """Its alert says so, and stays until then. Now that the faults are over, it must succeed."""
-    if any("backup has failed" in text for _, text in cluster.timeline.remarks):
+    has_failed = any("backup has failed" in text for _, text in cluster.timeline.remarks)
+    # a backup has to kill a database that hangs, and the warning about that snapshot stays just as long
+    may_have_killed = {"backup", "suspend-db"} <= {step.name for step in cluster.timeline.steps}
+    if has_failed or may_have_killed:
         _act(cluster, Round(("backup",)), "backup")
 
 
