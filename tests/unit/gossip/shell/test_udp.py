@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from gossip import (
@@ -104,13 +105,17 @@ async def test_transports_keep_the_contract(pair: tuple[Transport, Transport]) -
 
 
 async def test_twenty_members_see_each_other_and_a_leave(members: list[Gossip]) -> None:
-    await start(members, *(config(number, keys=(KEY,)) for number in range(20)))
+    # No state exchange repairs a missed query. With the 6 retransmissions of FAST, about one query in 700
+    # never reaches a given member of twenty; with 24, fewer than one in a billion.
+    spreading = msgspec.structs.replace(FAST.spreading, retransmit_mult=8)
+    timing = msgspec.structs.replace(FAST, spreading=spreading)
+    await start(members, *(config(number, keys=(KEY,), timing=timing) for number in range(20)))
     everybody = {f"m{number}" for number in range(20)}
     await until(lambda: all(living(member) == everybody for member in members), 10.0)
     members[0].set_tags({"role": "db"})
     members[3].user_event("deploy", b"7")
     members[5].on_query(lambda name, payload, source: payload[::-1])
-    result = await members[7].query("reverse", b"abc", nodes=("m5",))
+    result = await members[7].query("reverse", b"abc", nodes=("m5",), timeout_s=10.0)
     assert [(reply.name, reply.payload) for reply in result.replies] == [("m5", b"cba")]
     await members[19].leave()
     await until(lambda: all(status_of(member, "m19") is Status.LEFT for member in members[:19]), 10.0)
@@ -329,8 +334,6 @@ def test_the_command_says_what_is_wrong(tmp_path: Path) -> None:
 
 
 def test_configuration_errors_name_all_fields() -> None:
-    import msgspec
-
     bad = msgspec.structs.replace(FAST, probing=msgspec.structs.replace(FAST.probing, timeout_s=9.0))
     with pytest.raises(GossipError) as caught:
         Gossip(Config(name="", host="x", port=70000, timing=bad, tags={}, required_tags={"a": "b"}))
