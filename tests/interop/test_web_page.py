@@ -84,11 +84,18 @@ def shows(page, text, where="main"):
     page.expect(page.locator(where).first).to_contain_text(text)
 
 
+def wait_for_view(page):
+    """The previous view stays until the next has loaded, and may have a link or button of the same name."""
+    page.locator("body:not(.loading)").wait_for()
+
+
 def press(page, name):
+    wait_for_view(page)
     page.get_by_role("button", name=name, exact=True).first.click()
 
 
 def follow(page, name):
+    wait_for_view(page)
     page.get_by_role("link", name=name, exact=True).first.click()
 
 
