@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from daemon.evaluation.broker import Broker
@@ -285,6 +285,7 @@ class Twin:
         self.entries[id_] = {
             "job": job,
             "pri": priority,
+            "has_start_time": wait > 0,
             "slot": False,
             "n": 0,
             "place": "waiting",
@@ -308,7 +309,7 @@ class Twin:
         if pending:
             best = max(pending, key=lambda i: (self.entries[i]["pri"], -self.entries[i]["pend"]))
             for other in pending:
-                if other != best:
+                if other != best and not self.entries[other]["has_start_time"]:
                     del self.entries[other]
             self.ready(best)
 
@@ -352,6 +353,20 @@ STEPS = st.lists(
 
 @settings(max_examples=examples(50, 150), deadline=None)
 @given(STEPS)
+# rarely generated: an evaluation with a start time is pending when another one of its job is chosen
+@example(
+    [
+        ("enqueue", 0, 0, 1, False),
+        ("dequeue",),
+        ("enqueue", 1, 0, 1, False),
+        ("enqueue", 2, 0, 1, True),
+        ("tick", 7),
+        ("ack", 0),
+        ("dequeue",),
+        ("ack", 0),
+        ("dequeue",),
+    ]
+)
 def test_behaves_like_a_plain_list(steps: list[tuple[Any, ...]]) -> None:
     broker, twin = Broker(), Twin()
     tokens: dict[str, str] = {}
