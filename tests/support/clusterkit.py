@@ -27,7 +27,7 @@ from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands.base import SCHEMA
 from gossip import Status
 from tests.support.local_workers import LocalWorkers
-from tests.support.serverkit import server_ports
+from tests.support.serverkit import server_ports, with_heartbeat_grace
 from tests.support.virtual_time import monotonic
 
 
@@ -73,7 +73,7 @@ class Host:
         ports = server_ports(
             store=store, wire=wire, connect=self._connect, wrapping_keys=keys, workers=self.network.workers
         )
-        return Server(self.config, ports)
+        return Server(with_heartbeat_grace(self.config), ports)
 
     def _connect(self, address: str, back: Dispatcher) -> Any:
         return MemoryConnection(self, address)

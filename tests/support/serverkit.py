@@ -53,16 +53,19 @@ def server_ports(**ports: Any) -> ServerPorts:
     return ServerPorts(**{"clock": clock, "workers": LocalWorkers, "signing_key": next_signing_key, **ports})
 
 
+def with_heartbeat_grace(config: ServerConfig) -> ServerConfig:
+    """Made-up nodes send no heartbeats. In real time, they must not expire because the machine is busy."""
+    if is_virtual():
+        return config
+    server = msgspec.structs.replace(config.server, heartbeat_grace_s=600.0)
+    return msgspec.structs.replace(config, server=server)
+
+
 class Kit:
     """Server, dispatcher and short words for what tests do all the time."""
 
     def __init__(self, config: ServerConfig | None = None, **ports: Any) -> None:
-        config = config or ServerConfig(data_dir=None)
-        if not is_virtual():
-            # made-up nodes send no heartbeats, and must not expire on a busy machine
-            config = msgspec.structs.replace(
-                config, server=msgspec.structs.replace(config.server, heartbeat_grace_s=600.0)
-            )
+        config = with_heartbeat_grace(config or ServerConfig(data_dir=None))
         self.server = Server(config, server_ports(**ports))
         self.dispatcher = Dispatcher()
         self.nodes: dict[str, Node] = {}
