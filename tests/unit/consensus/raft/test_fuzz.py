@@ -147,9 +147,24 @@ def test_members_are_read_or_refused(raw):
     assert found.members
 
 
+# 100,000 cases each, in shards: as one test they use a single core, and time out on a slow machine.
+in_shards = pytest.mark.parametrize("shard", range(10))
+one_shard = settings(max_examples=10_000, deadline=None)
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-def test_a_hundred_thousand_cases():
-    settings(max_examples=100_000, deadline=None)(given(st.binary(max_size=60))(decodes_or_refuses))()
-    many = settings(max_examples=100_000, deadline=None, suppress_health_check=list(HealthCheck))
-    many(given(st.lists(message, min_size=1, max_size=4), st.booleans())(takes_or_refuses))()
+@in_shards
+@one_shard
+@given(raw=st.binary(max_size=60))
+def test_many_byte_strings_decode_or_are_refused(shard, raw):
+    decodes_or_refuses(raw)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+@in_shards
+@settings(one_shard, suppress_health_check=list(HealthCheck))
+@given(messages=st.lists(message, min_size=1, max_size=4), leads=st.booleans())
+def test_a_core_takes_or_refuses_many_sequences(shard, messages, leads):
+    takes_or_refuses(messages, leads)
