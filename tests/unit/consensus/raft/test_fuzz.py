@@ -153,7 +153,7 @@ one_shard = settings(max_examples=10_000, deadline=None)
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(120)
 @in_shards
 @one_shard
 @given(raw=st.binary(max_size=60))
@@ -162,7 +162,7 @@ def test_many_byte_strings_decode_or_are_refused(shard, raw):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(600)
 @in_shards
 @settings(one_shard, suppress_health_check=list(HealthCheck))
 @given(messages=st.lists(message, min_size=1, max_size=4), leads=st.booleans())
