@@ -36,7 +36,9 @@ if TYPE_CHECKING:
 log = logging.getLogger("encamp.backup")
 
 _KEEP = {"last": 24, "daily": 30}
-_RETRY_S = 300.0
+#: the backoff after a failure. It needs no jitter, because only the leader writes to the repository.
+_RETRY_FIRST_S = 30.0
+_RETRY_MAX_S = 300.0
 
 
 class _Attempt(NamedTuple):
@@ -44,6 +46,8 @@ class _Attempt(NamedTuple):
 
     state_index: int = 0
     next_due_s: float = 0.0
+    #: how long to wait if the next attempt fails.
+    retry_s: float = _RETRY_FIRST_S
 
 
 class StateBackups(Controller):
@@ -88,11 +92,11 @@ class StateBackups(Controller):
             row = await self._repositories.ensure(
                 BackupRepository(target=target.name, folder=state_folder(context.region))
             )
-            tried_index, due_s = self._last_attempts[target.name]
-            if self._needed_index(target) > tried_index or context.clock.mono_s() >= due_s:
+            last = self._last_attempts[target.name]
+            if self._needed_index(target) > last.state_index or context.clock.mono_s() >= last.next_due_s:
                 await self._attempt(target, row)
         return min(
-            (max(0.0, due_s - context.clock.mono_s()) for _, due_s in self._last_attempts.values()),
+            (max(0.0, each.next_due_s - context.clock.mono_s()) for each in self._last_attempts.values()),
             default=None,
         )
 
@@ -103,12 +107,15 @@ class StateBackups(Controller):
         wait_s = target.snapshot_interval_ns / NS_PER_S
         try:
             update = await self._store(target, row)
+            next_retry_s = _RETRY_FIRST_S
         except (EncampError, OSError) as error:
             log.error("cannot store the state in backup target %s: %s", target.name, error)
             update = BackupRepositoryUpdate(time_ns=0, key=row.key, error=str(error))
-            wait_s = min(wait_s, _RETRY_S)
+            retry_s = self._last_attempts[target.name].retry_s
+            wait_s = min(wait_s, retry_s)
+            next_retry_s = min(2 * retry_s, _RETRY_MAX_S)
         self._last_attempts[target.name] = _Attempt(
-            state_index=index, next_due_s=context.clock.mono_s() + wait_s
+            state_index=index, next_due_s=context.clock.mono_s() + wait_s, retry_s=next_retry_s
         )
         await context.propose(replace(update, time_ns=context.clock.now_ns()))
 
