@@ -4,7 +4,8 @@ One server, one node, and the keys of both. There are jobs of several kinds, ver
 snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped. From level 2
 on there are also a variable, a dynamic volume, and a job with a service, a template and an identity. From level 3 on
 there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it. From level 4
-on there are a notifier, a silence, a join token, a route, and a volume with a file and a backup of it.
+on there are a notifier, a silence, a join token, a route, and a volume with a file and a backup of it. From level 5 on
+there are a sticky route, a mount of a volume's subfolder, and a silence of one job.
 """
 
 from __future__ import annotations
@@ -95,6 +96,16 @@ ROUTED = service(
     }
     """,
 )
+STICKY = ROUTED.replace("routed", "sticky").replace(
+    '"shop.example.com"', '"chat.example.com"\nsticky = "cookie"'
+)
+MOUNTING = service(
+    "mounting",
+    count=0,
+    driver="docker",
+    group='volume "data" {\n type = "host"\n source = "data"\n}',
+    task='volume_mount {\n volume = "data"\n destination = "/data"\n subpath = "uploads"\n}',
+).replace("config {", 'config {\nimage = "shop"')
 #: the test of the data listens there.
 WEBHOOK = ("127.4.242.99", 18080)
 
@@ -179,6 +190,10 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
     if level >= 4:
         submit(ROUTED)
         _use_level_4(cluster, place, run)
+    if level >= 5:
+        submit(STICKY)
+        submit(MOUNTING)
+        run("alerts", "silence", "-job", "web", "-for", "7d")
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],
@@ -209,7 +224,7 @@ def _use_level_4(cluster: LocalCluster, place: Path, run: Callable[..., str]) ->
 
 def _kept(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
     """Without what is alive: sockets and FIFOs. And without the agents' logs."""
-    is_data = info.isfile() or info.isdir() or info.issym()
+    is_data = info.isfile() or info.isdir() or info.issym() or info.islnk()
     return info if is_data and not info.name.endswith(".log") else None
 
 

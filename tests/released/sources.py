@@ -10,12 +10,13 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 #: feature level -> the commit of its release.
-COMMITS = {1: "61c253f", 2: "82ec855", 3: "c6d74a7b", 4: "c79f8809"}
+COMMITS = {1: "61c253f", 2: "82ec855", 3: "c6d74a7b", 4: "c79f8809", 5: "540f86ef"}
 
 
 def unpack(directory: Path, level: int = 1) -> Path | None:
     """The release's packages, for a PYTHONPATH; None where the history is cut off before it (a shallow clone)."""
-    parts = ("daemon", "plugins", "gossip", "encamp.py", "setup.cfg")
+    public = "encamp" if level >= 5 else "encamp.py"
+    parts = ("daemon", "plugins", "gossip", public, "setup.cfg")
     packed = subprocess.run(
         ["git", "archive", "--format=tar", COMMITS[level], *parts], cwd=ROOT, capture_output=True, check=False
     )

@@ -76,10 +76,18 @@ def check_level_4(cluster: LocalCluster) -> None:
         assert row() == "backed up"
 
 
+def check_level_5(cluster: LocalCluster) -> None:
+    assert '"Sticky": "cookie"' in said(cluster, "job", "inspect", "sticky")
+    assert '"Subpath": "uploads"' in said(cluster, "job", "inspect", "mounting")
+    # the release has recorded which directory holds the volume, and the archive's is only a copy of it
+    wait_for("the refusal", lambda: "volume accept" in said(cluster, "volume", "status", "data"), 60)
+    said(cluster, "volume", "accept", "data")
+
+
 def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> None:
     # the log and the snapshot under it
     jobs = {job["ID"]: job for job in cluster.read("job", "status", "-json")}
-    since = {"web": 1, "done": 1, "clock": 1, "reader": 2, "routed": 4}
+    since = {"web": 1, "done": 1, "clock": 1, "reader": 2, "routed": 4, "sticky": 5, "mounting": 5}
     assert set(jobs) == {job for job, first in since.items() if first <= level}
     if level >= 2:
         assert said(cluster, "var", "get", "-item", "word", "app/word") == "kept"
@@ -99,6 +107,8 @@ def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> N
             lambda: cluster.run("job", "status", "-namespace", "team", "declared").returncode,
             60,
         )
+    if level >= 5:
+        check_level_5(cluster)
     if level >= 4:
         check_level_4(cluster)
     versions = cluster.read("job", "history", "-json", "web")
