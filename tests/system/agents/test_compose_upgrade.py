@@ -2,18 +2,18 @@
 
 import pytest
 
-from tests.released.sources import unpack
+from tests.released.sources import COMMITS, unpack
 from tests.support.compose_projects import one
 from tests.support.harness import wait_for
 
 
-@pytest.mark.parametrize(("level", "edition"), [(3, None), (4, "2"), (5, "2")])
+@pytest.mark.parametrize(("level", "edition"), [(3, None), (4, "2"), (5, "2"), (6, "2")])
 def test_the_edition_follows_the_servers_even_if_the_token_may_only_submit(
     make_agent, real_executable, tmp_path, level, edition
 ):
     # without a node, no container starts
     agent = make_agent("server { enabled = true }\nacl { enabled = true }", dev=False)
-    if level < 5:
+    if level in COMMITS:
         released = unpack(tmp_path / "released", level) or pytest.skip("this clone has no history")
         agent.prefix = ("env", f"PYTHONPATH={released}")
     agent.start(wait=False)
