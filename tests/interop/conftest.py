@@ -104,7 +104,8 @@ def page(loopback_only):
     expect.set_options(timeout=30_000)
     problems = []
     with chromium() as browser:
-        page = browser.new_page()
+        # the certificate of a cluster from `cluster init` comes from its own CA
+        page = browser.new_page(ignore_https_errors=True)
         page.on("pageerror", lambda error: problems.append(error.stack))
         page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
         page.on(

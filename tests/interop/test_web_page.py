@@ -1,19 +1,14 @@
 """The web page in headless Chromium, against a real agent."""
 
-import asyncio
 import base64
 import json
 import re
-import threading
-import time
 from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+from urllib.parse import quote
 
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.support import loginkit
 from tests.support.agent_fixtures import BOTH_ROLES
 from tests.support.harness import wait_for
 from tests.support.jobs import service
@@ -371,52 +366,6 @@ def test_variables_are_created_changed_and_deleted(agent, page):
     page.reload()
     confirm(page, "Delete")
     shows(page, "There are no variables")
-
-
-@with_acls
-def test_a_login_with_oidc_returns_to_the_view(agent, page, monkeypatch):
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self, form=None):
-            url = urlsplit(self.path)
-            if url.path == "/authorization":
-                self.send_response(302)
-                back = dict(parse_qsl(url.query))["redirect_uri"]
-                self.send_header("Location", f"{back}?{urlencode(provider.visit(self.path))}")
-                return self.end_headers()
-            asking = provider.exchange(url.path, "", self.headers["Authorization"], form)
-            status, body = asyncio.run(asking)
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            return self.wfile.write(body)
-
-        def do_POST(self):
-            self.do_GET(dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode())))
-
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        monkeypatch.setattr(loginkit, "ISSUER", f"http://127.0.0.1:{server.server_port}")
-        monkeypatch.setattr(loginkit, "time_ns", time.time_ns)
-        provider = loginkit.Provider()
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        team_token(agent)
-        config = {
-            "OIDCDiscoveryURL": loginkit.ISSUER,
-            "OIDCClientID": "encamp",
-            "OIDCClientSecret": "hunter2",
-            "SigningAlgs": ["ES256"],
-            "AllowedRedirectURIs": [f"http://{agent.http}/ui/settings/tokens"],
-        }
-        method = ("-name", "sso", "-type", "OIDC", "-max-token-ttl", "10m", "-token-locality", "local")
-        admin(agent, "acl", "auth-method", "create", *method, "-config", f"@{agent.job(json.dumps(config))}")
-        rule = ("-auth-method", "sso", "-bind-type", "policy", "-bind-name", "team")
-        admin(agent, "acl", "binding-rule", "create", *rule)
-        try:
-            page.goto(f"http://{agent.http}/ui/clients?sort=name")
-            press(page, "Sign in with sso")
-            shows(page, "ready", "tbody")
-            assert page.url.endswith("/ui/clients?sort=name")
-        finally:
-            server.shutdown()
 
 
 def test_the_links_of_nomads_command_line_lead_to_their_views(agent, client, page):

@@ -1,4 +1,4 @@
-// Who the user is: a token, a one-time token from `encamp ui`, or a login with OIDC.
+// Who the user is: a token, an invitation, a one-time token from `encamp ui`, or a login with OIDC.
 
 import { get, optional, put, token } from "./api.js";
 import { h } from "./dom.js";
@@ -8,9 +8,14 @@ import { ago, button, card, facts, field, heading, mono, notice } from "./widget
 const PENDING = "encamp.login";
 /** The path that Nomad uses, so that an auth method's AllowedRedirectURIs need no change. */
 const RETURN_PATH = "/ui/settings/tokens";
+const INVITATION = "encamp-invite-";
+/** An invitation is MessagePack in Base64. Its token is the first string of 36 bytes that is a UUID. */
+const PACKED_SECRET = /\xd9\x24([0-9a-f-]{36})/;
 
 /** Why the last login has failed. */
 let problem = "";
+
+const notAccepted = (error) => `The token is not accepted: ${error?.message}`;
 
 /** Finishes a login that the URL carries, and finds out what the user may do. Throws if HTTP may do nothing. */
 export async function identify() {
@@ -19,18 +24,37 @@ export async function identify() {
   const [self, namespaces, regions] = await Promise.allSettled([get("acl/token/self"), get("namespaces"), get("regions")]);
   // the user may have signed in or out in another tab meanwhile
   if (token.get() !== asked) return identify();
-  if (regions.reason && !token.get()) throw regions.reason;
+  // where everything else needs a token, the ways to sign in are still public
+  if (regions.reason && !asked) await get("acl/auth-methods");
   const status = self.reason?.status;
   if (self.reason && ![400, 403, 404].includes(status)) throw self.reason;
   session.hasAcls = status !== 400;
   session.token = self.value?.AccessorID && self.value.AccessorID !== "anonymous" ? self.value : null;
   if (token.get() && !session.token) {
-    if (session.hasAcls) problem ||= `Your token is not accepted: ${self.reason?.message}`;
+    if (session.hasAcls) problem ||= notAccepted(self.reason);
     token.set("");
     return identify();
   }
   session.namespaces = namespaces.value?.map((each) => each.Name) ?? [];
   session.regions = regions.value ?? [];
+}
+
+/** The secret ID in what the user has pasted: the secret ID itself, or the line that `cluster invite` prints. */
+function secretIn(text) {
+  const [, invitation] = text.replace(/\s/g, "").split(INVITATION);
+  if (invitation === undefined) {
+    if (!/^[!-~]+$/.test(text)) throw new Error("This is neither the secret ID of a token nor an invitation.");
+    return text;
+  }
+  let packed;
+  try {
+    packed = atob(invitation.replaceAll("-", "+").replaceAll("_", "/"));
+  } catch {
+    throw new Error("The invitation is incomplete or mistyped. Copy it again.");
+  }
+  const secret = PACKED_SECRET.exec(packed)?.[1];
+  if (!secret) throw new Error("This invitation has no token: it is incomplete, or is for single sign-on.");
+  return secret;
 }
 
 async function finishLogin() {
@@ -68,9 +92,11 @@ export async function signIn(page) {
   const methods = ((await optional(page.get("acl/auth-methods"))) ?? []).filter((each) => each.Type === "OIDC");
   const failed = (error) => ((problem = error.message), page.draw());
 
-  async function withToken(secret) {
-    if (!/^[!-~]+$/.test(secret)) throw new Error("This is not the secret ID of a token.");
-    await get("acl/token/self", {}, { secret });
+  async function withToken(pasted) {
+    const secret = secretIn(pasted);
+    await get("acl/token/self", {}, { secret }).catch((error) => {
+      throw error.status === 403 ? new Error(notAccepted(error)) : error;
+    });
     token.set(secret);
     location.replace(destination());
   }
@@ -79,9 +105,10 @@ export async function signIn(page) {
   return () => h(".narrow", heading("Sign in", { note: "This cluster has access control." }), card("", h("form.padded.stack", { onsubmit },
     problem && notice("bad", problem),
     methods.map((each) => button(`Sign in with ${each.Name}`, () => beginLogin(each.Name).catch(failed), { kind: "primary" })),
-    field("Token", h("input.mono", { type: "password", name: "secret", required: true, autocomplete: "off" })),
+    field("Token or invitation", h("input.mono", { type: "password", name: "secret", required: true, autocomplete: "off" })),
     h("button", { class: !methods.length && "primary" }, "Sign in"),
-    h("p.muted", "Paste the secret ID of an ACL token, or run ", h("code.whole", "encamp ui"), " in a terminal that has your token in ENCAMP_TOKEN."))));
+    h("p.muted", "Paste the secret ID of an ACL token, or your invitation. An operator creates one with ", h("code.whole", "encamp cluster invite"), "."),
+    h("p.muted", "If the command already works on this computer, ", h("code.whole", "encamp ui"), " signs you in."))));
 }
 
 export function account(page) {

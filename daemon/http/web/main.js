@@ -106,7 +106,7 @@ function sidebar() {
   const who = session.token ? session.token.Name || "Your token" : session.hasAcls ? "Sign in" : "Open access";
   return h("aside",
     h("a.brand", { href: to.page("") }, h("img", { src: "/ui/assets/icon.svg", alt: "" }), "encamp"),
-    h("nav", { "aria-label": "Sections" }, isIdentified && SECTIONS.map(item)),
+    h("nav", { "aria-label": "Sections" }, isIdentified && !mustSignIn() && SECTIONS.map(item)),
     h(".settings",
       session.regions.length > 1 && select("Region", region, [["", "This region"], ...session.regions], (next) => location.assign(to.page("", { region: next }))),
       isIdentified && link(to.page("settings/tokens"), who),
@@ -126,11 +126,13 @@ function showKeys() {
   ask(page, { title: "Keys", body: h("dl.keys", keys.map(([key, text]) => [h("dt", key.split(" ").map((each) => h("kbd", each))), h("dd", text)])) });
 }
 
+/** A policy can give some rights to those without a token. */
+const mustSignIn = () => session.hasAcls && !session.token && !session.namespaces.length;
+
 async function view(opened) {
   if (!isIdentified) await identify();
   isIdentified = true;
-  const isAnonymous = session.hasAcls && !session.token;
-  if (isAnonymous && !session.namespaces.length) return signIn(opened);
+  if (mustSignIn()) return signIn(opened);
   for (const [pattern, show] of ROUTES) {
     const found = pattern.exec(location.pathname);
     if (found) return show(opened, ...found.slice(1));
@@ -138,8 +140,10 @@ async function view(opened) {
   throw Object.assign(new Error("There is no view at this address."), { status: 404 });
 }
 
-function failure(opened, error) {
+async function failure(opened, error) {
   if (error.status === 403 && error.message.includes('access = "open"')) return closed(opened);
+  // the token may have expired, or have been deleted, since the page was loaded; if that cannot be told, the refusal is shown
+  if (error.status === 403 && session.token) await identify().catch(() => {});
   if (error.status === 403 && session.hasAcls && !session.token) return signIn(opened);
   if (error.status === 0 || error.status >= 500) setTimeout(() => opened === page && navigate(), RETRY_MS);
   opened.title = { 403: "Not allowed", 404: "Not found" }[error.status] ?? "This view cannot be shown";

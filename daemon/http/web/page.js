@@ -5,6 +5,9 @@ import { follow, get, optional, search, sleep, visible, withRows } from "./api.j
 /** What is known about the user. `token` is null without ACLs, and before the login. */
 export const session = { hasAcls: false, token: null, namespaces: [], regions: [] };
 
+/** The namespace of a form or URL that names none. */
+export const usualNamespace = () => (session.namespaces.includes("default") ? "default" : session.namespaces[0] ?? "default");
+
 /** Some answers change with the time alone, and some tokens may not read events. */
 const REFRESH_MS = 10_000;
 const PACE_MS = 300;
@@ -66,7 +69,7 @@ export class Page {
   scoped(text) {
     const at = text.lastIndexOf("@");
     const [name, namespace] = at < 0 ? [text, this.query("namespace")] : [text.slice(0, at), text.slice(at + 1)];
-    return [decodeURIComponent(name), decodeURIComponent(namespace) || "default"];
+    return [decodeURIComponent(name), decodeURIComponent(namespace) || usualNamespace()];
   }
 
   get(route, query) {

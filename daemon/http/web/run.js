@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { number } from "./format.js";
 import { definition, outdated } from "./job.js";
 import { namespaceChoice } from "./lists.js";
-import { go, session, to } from "./page.js";
+import { go, session, to, usualNamespace } from "./page.js";
 import { button, card, diff, heading, link, muted, notice } from "./widgets.js";
 
 const EXAMPLE = `job "hello" {
@@ -26,8 +26,7 @@ const UPDATES = {
 };
 
 export async function run(page, name) {
-  const usual = session.namespaces.includes("default") ? "default" : session.namespaces[0];
-  let [id, namespace] = name ? page.scoped(name) : ["", page.query("namespace") || usual];
+  let [id, namespace] = name ? page.scoped(name) : ["", page.query("namespace") || usualNamespace()];
   page.title = id ? `Edit ${id}` : "Run a job";
   const job = id && (await page.get(path`job/${id}`, { namespace }));
   const original = job ? await definition(page, job) : {};

@@ -4,7 +4,7 @@ import { path, put, remove, request } from "./api.js";
 import { action, toast } from "./dialog.js";
 import { h } from "./dom.js";
 import { namespaceChoice } from "./lists.js";
-import { go, session, to } from "./page.js";
+import { go, session, to, usualNamespace } from "./page.js";
 import { ago, badge, button, card, facts, field, heading, link, mono, muted, notice, searchBox, table } from "./widgets.js";
 
 const PAGE_ROWS = 100;
@@ -73,8 +73,7 @@ export async function variable(page, scoped) {
 
 export function newVariable(page) {
   page.title = "New variable";
-  const namespace = session.namespaces.includes("default") ? "default" : session.namespaces[0];
-  const editor = form(page, { Path: "", Namespace: namespace, ModifyIndex: 0, Items: { "": "" } }, () => go(to.page("variables")));
+  const editor = form(page, { Path: "", Namespace: usualNamespace(), ModifyIndex: 0, Items: { "": "" } }, () => go(to.page("variables")));
   return () => [heading(page.title, { crumbs: crumbs() }), editor()];
 }
 
