@@ -21,7 +21,7 @@ from pathlib import Path
 import msgspec
 
 from plugins import packages, syscalls
-from plugins.hosts.calls import UNUSABLE_STATUS
+from plugins.hosts.calls import UNUSABLE_STATUS, restore_python_path
 from plugins.hosts.channel import Channel
 from plugins.hosts.inside import Inside, description_of
 from plugins.manager import PluginError, PluginManager, installed_points
@@ -42,6 +42,7 @@ def main(argv: list[str]) -> int:
     """Load the plugin, and serve the agent until it closes the socket. Returns the exit status."""
     number, name, value, *staged = argv[1:]
     syscalls.die_with_parent()
+    restore_python_path()
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(str(_OOM_SCORE))
     # Ctrl-C in the agent's terminal is for the agent, which then ends this process

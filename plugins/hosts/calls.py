@@ -25,6 +25,9 @@ ANSWER_MAX_BYTES = {
     "wait": 8 * 1024,
 }
 
+#: carries the agent's own PYTHONPATH to the plugin's process.
+_OPERATORS_PATH = "ENCAMP_OPERATORS_PYTHONPATH"
+
 
 class DriverFacts(msgspec.Struct, frozen=True, kw_only=True):
     """A driver of the plugin."""
@@ -87,7 +90,16 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def environment() -> dict[str, str]:
-    """The environment of a plugin's process: ours without its secrets. The plugin finds the same modules as we do."""
+    """The environment of a plugin's process: ours without its secrets. It finds the same modules as we do."""
     kept = {key: value for key, value in os.environ.items() if not key.startswith("ENCAMP_")}
+    kept[_OPERATORS_PATH] = kept.get("PYTHONPATH", "")
     kept["PYTHONPATH"] = os.pathsep.join(path for path in sys.path if path)
     return kept
+
+
+def restore_python_path() -> None:
+    """In a plugin's process: keep our modules from its children. Another Python crashes on our standard library.
+
+    The variable stays set, if only to "", because plugins read it to pass it on to their tasks.
+    """
+    os.environ["PYTHONPATH"] = os.environ.pop(_OPERATORS_PATH, "")
