@@ -35,6 +35,7 @@ from daemon.model.ingress import REJECTED_CERTIFICATE
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog
+from plugins.signals import signal_text
 
 log = logging.getLogger("encamp.ingress")
 #: a new route and its certificate arrive within this time, and share a reload.
@@ -203,7 +204,7 @@ class Ingress:
         if hang:
             self._crash = f"Caddy was replaced, because {hang}"
         elif code < 0:
-            self._crash = f"Caddy was killed by signal {-code}"
+            self._crash = f"Caddy was killed by {signal_text(-code)}"
         else:
             self._crash = f"Caddy has exited with code {code}: {self._log.last_message}"
         self._fail(self._crash)

@@ -23,6 +23,7 @@ from daemon.model.tasks import (
 )
 from daemon.state.allocs.task_packing import mentions_failure, unpack_states
 from daemon.state.tables import Tables
+from plugins.signals import signal_text
 
 _MESSAGE_CHARS, _OUTPUT_CHARS = 400, 2000
 #: the last failures of so many instances are kept, and so many of each.
@@ -209,7 +210,7 @@ def _why(
     if end.message:
         return "exit", end.message.splitlines()[0]
     if end.signal:
-        return "exit", f"ended by signal {end.signal}"
+        return "exit", f"ended by {signal_text(end.signal)}"
     # a service must not end, with whatever code
     if end.exit_code or any(each.type == EventType.RESTARTING or each.fails_task for each in following):
         return "exit", f"exited with code {end.exit_code}"

@@ -28,6 +28,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotFound, Unavailable
 from daemon.model.variable import DELAY_NS, TTL_NS, VariableLock
+from plugins.signals import signal_text
 
 _POLL_S = 0.1
 _RETRY_S = 1.0
@@ -238,7 +239,7 @@ def _run(lease: _Lease, line: list[str]) -> Outcome:
 
 
 def _how(code: int) -> str:
-    return f"exit code {code}" if code > 0 else f"signal {-code}"
+    return f"exit code {code}" if code > 0 else signal_text(-code)
 
 
 @contextmanager

@@ -35,6 +35,7 @@ from daemon.node.runner.specs import role_of, runs_for_ever
 from daemon.node.runner.taskconfig import Placed, Start, build, task_id
 from daemon.node.serve.logs import Place
 from plugins.driver import ConfigError, DriverError, ExitResult, TaskConfig, TaskHandle, TaskNotFound
+from plugins.signals import signal_text
 
 log = logging.getLogger("encamp.node")
 
@@ -420,7 +421,7 @@ class TaskRunner:
                 argv = self.expanded((hook.command, *hook.args))
                 ended = await self.driver().exec(self.id_of(attempt), argv, tty=False, io=NoInput())
                 if not ended.successful:
-                    status = f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}"
+                    status = signal_text(ended.signal) if ended.signal else f"exit code {ended.exit_code}"
                     problem = ended.error or status
         except (DriverError, EncampError, OSError) as error:
             problem = str(error) or type(error).__name__

@@ -14,6 +14,7 @@ from daemon.model.errors import EncampError
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.services.probes import Probe, Result
 from plugins.driver import DriverError
+from plugins.signals import signal_text
 
 #: bytes of output that are kept.
 OUTPUT_MAX = 4096
@@ -61,7 +62,7 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
         return Result(
             good=False, output=str(error), is_inconclusive=is_temporary, blames_driver=blames_driver
         )
-    how = ended.error or (f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}")
+    how = ended.error or (signal_text(ended.signal) if ended.signal else f"exit code {ended.exit_code}")
     text = io.data.decode(errors="replace")
     return Result(good=ended.successful, warns=how == "exit code 1", output=text if text.strip() else how)
 

@@ -12,6 +12,7 @@ from daemon.model.volume import DynamicVolume
 from daemon.node.services.script import OutputTail
 from daemon.node.volumes.site import Site
 from plugins.folder import Folder
+from plugins.signals import signal_text
 
 ACTION_S = 6 * 3600.0
 _ACTION_LOG = "backup-action.log"
@@ -49,7 +50,7 @@ async def run_action(site: Site, volumes: Sequence[DynamicVolume], name: str) ->
             if ended.error:
                 how = ended.error
             elif ended.signal:
-                how = f"signal {ended.signal}"
+                how = signal_text(ended.signal)
             else:
                 how = f"exit code {ended.exit_code}"
             raise Conflict(

@@ -298,7 +298,7 @@ def test_a_request_waits_for_an_instance_and_is_repeated_only_if_that_is_safe(ma
     assert "Timeout" in Browser(desk, node, timeout=3).once("/hang")["status"]
     says(node, "a client gave up", "route", "status", SHOP)
     caddies(node)[0].kill()
-    says(node, "ago, Caddy was killed by signal 9", "route", "status", SHOP)
+    says(node, "ago, Caddy was killed by signal 9 (SIGKILL)", "route", "status", SHOP)
     shop.wait()
     if not node.shell(CADDY, "version").lstrip("v").startswith("2.6"):
         shop.request("PUT", "/", b"a" * 9000, {"Content-Length": "9001"})

@@ -156,3 +156,11 @@ def test_a_failure_counts_once_however_the_times_of_each_report_are_converted(sh
     for shift, part, count in zip(shifts, (events[:3], events[:4], events[1:]), (1, 1, 2), strict=True):
         world.report(*(replace(each, time_ns=each.time_ns + shift) for each in part))
         assert [each.count for each in world.history()] == [count]
+
+
+@pytest.mark.parametrize(("number", "words"), [(7, "signal 7 (SIGBUS)"), (40, "signal 40")])
+def test_a_signal_is_named(number, words):
+    w = Placed()
+    w.report(e.started(1), ended(signal=number), AGAIN)
+    [failure] = w.history()
+    assert (failure.signal, failure.message) == (number, f"ended by {words}")
