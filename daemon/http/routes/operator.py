@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from starlette.responses import Response
 
 from daemon.api import catalog as api
+from daemon.api.access import Entry
 from daemon.http.bodies import json_response
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
@@ -219,9 +220,11 @@ async def rotate(exchange: Exchange) -> dict[str, Any]:
         raise HttpError(
             400, "encamp does not support publish_time, or another algo than aes256-gcm; use -now"
         )
-    # the list is public, also for a token that may only rotate
+    # a token may have only the right to rotate, so ask as the route of the public keys does
     listing = replace(
-        exchange.request(api.ROOT_KEY_LIST, ensure=True, allow_stale=False, min_query_index=0), token=""
+        exchange.request(api.ROOT_KEY_LIST, ensure=True, allow_stale=False, min_query_index=0),
+        token="",
+        on_behalf_of=replace(exchange.caller, entry=Entry.BASIC),
     )
     await exchange.call(api.ROOT_KEY_LIST, listing)
     answer = await exchange.ask(api.ROOT_KEY_ROTATE)

@@ -5,10 +5,11 @@ from types import SimpleNamespace
 import pytest
 
 from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.scaling import TaskScaling
 from daemon.server.cluster.gossip_pool import IN_OTHER_REGION
 from daemon.server.endpoints.gossip import GossipEndpoints
-from tests.support.aclkit import WITH_ACLS, add_node, populate
+from tests.support.aclkit import WITH_ACLS, add_node, populate, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job
 
@@ -80,3 +81,12 @@ async def test_the_scaling_policy_of_a_task_names_its_target_and_can_be_sent_bac
     assert (shown["ID"], shown["Target"]) == (listed["ID"], listed["Target"])
     await kit.http.put("/v1/jobs", {"Job": job})
     assert (await kit.http.get("/v1/job/web"))["Version"] == 0
+
+
+@pytest.mark.parametrize(
+    ("rules", "status"), [('capabilities = ["keyring-rotate"]', 200), ('policy = "read"', 403)]
+)
+async def test_a_token_rotates_the_root_key_if_it_may(kit, rules, status):
+    token = await token_for(kit, "keys", f"operator {{ {rules} }}")
+    over_tcp = HttpKit(kit, Role.HTTP)
+    assert (await over_tcp.send("PUT", "/v1/operator/keyring/rotate", token=token.secret_id)).status == status
