@@ -29,6 +29,7 @@ _MASKED = (
     ),
 )
 _READ_ONLY = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger")
+_SHM_MIN_MB = 64
 
 
 class Wanted(NamedTuple):
@@ -58,6 +59,8 @@ class Wanted(NamedTuple):
     devices: tuple[list[dict[str, Any]], list[dict[str, Any]]] = ([], [])
     #: the network of the allocation, for the mode bridge.
     shared_network: TaskNetwork | None = None
+    #: whether the task is in a restricted namespace.
+    is_restricted: bool = False
 
 
 def configuration(wanted: Wanted) -> dict[str, Any]:
@@ -78,7 +81,9 @@ def configuration(wanted: Wanted) -> dict[str, Any]:
             "maskedPaths": [*_MASKED, *filter(os.path.exists, HIDDEN)],
             "readonlyPaths": list(_READ_ONLY),
             "rootfsPropagation": "rslave",
-            "seccomp": seccomp.profile(os.uname().machine, wanted.capabilities[0]),
+            "seccomp": seccomp.profile(
+                os.uname().machine, wanted.capabilities[0], is_restricted=wanted.is_restricted
+            ),
         },
     }
 
@@ -145,9 +150,20 @@ def _kernel_mounts(wanted: Wanted) -> list[dict[str, Any]]:
     if wanted.host_ipc:
         shm = {"type": "bind", "source": "/dev/shm", "options": ["rbind", "nosuid", "noexec", "nodev"]}
     else:
-        shm = {"type": "tmpfs", "source": "shm", "options": [*strict, "mode=1777", "size=65536k"]}
+        shm = {
+            "type": "tmpfs",
+            "source": "shm",
+            "options": [*strict, "mode=1777", f"size={_shm_size(wanted.limits)}"],
+        }
     mounts.append({"destination": "/dev/shm", **shm})
     return mounts
+
+
+def _shm_size(limits: Limits) -> str:
+    """Shared memory counts towards the task's memory limit, so it needs no lower limit of its own."""
+    if limits.memory_max_mb < 0:
+        return "100%"
+    return f"{max(_SHM_MIN_MB, limits.memory_mb, limits.memory_max_mb)}m"
 
 
 def _bind(piece: Piece, recursive: bool) -> dict[str, Any]:

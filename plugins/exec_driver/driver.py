@@ -248,6 +248,7 @@ class ExecDriver(SupervisedDriver):
             has_swap=_has_swap(machine),
             has_recursive_read_only=_kernel() >= (5, 12),
             devices=device_files(task.devices.nodes, account.uid),
+            is_restricted=task.restricted,
         )
 
     def _write(self, bundle: Path, wanted: Wanted) -> None:

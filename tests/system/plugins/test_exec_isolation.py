@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import re
 import shutil
 import signal
+import socket
+import subprocess
 from pathlib import Path
 
+import psutil
 import pytest
 
 from plugins.configblock import decode
@@ -214,6 +218,82 @@ def test_dangerous_calls_are_refused(tmp_path):
         assert text.count("refused") == 2, text
         if os.uname().machine == "x86_64":
             assert "keyctl -1 1" in text, text
+
+    play(tmp_path, story)
+
+
+#: prints the error number of each attempt to create a socket; 0 if it succeeds.
+SOCKETS = """
+import ctypes, sys
+libc = ctypes.CDLL(None, use_errno=True)
+for family, kind in zip(sys.argv[1::2], sys.argv[2::2]):
+    made = libc.syscall(*map(ctypes.c_long, (41, int(family), int(kind), 0)))
+    print(ctypes.get_errno() if made < 0 else 0)
+"""
+#: a 32-bit program that exits with the error number of socketcall(SYS_SOCKET, AF_INET), or of socket(AF_VSOCK).
+SOCKETS_32 = """
+void _start(void) {
+    int arguments[] = {2, 1, 0}, result;
+    __asm__ volatile("int $0x80" : "=a"(result) : "a"(CALL), "b"(FIRST), "c"(SECOND), "d"(0) : "memory");
+    __asm__ volatile("int $0x80" : : "a"(1), "b"(result < 0 ? -result : 0));
+}
+"""
+on_x86 = pytest.mark.skipif(os.uname().machine != "x86_64", reason="uses the numbers of x86's system calls")
+
+
+@on_x86
+@pytest.mark.parametrize("restricted", [False, True])
+def test_sockets_that_lead_out_of_the_sandbox_are_refused(tmp_path, restricted):
+    flags, upper_half = socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK, 1 << 32
+    refused = [
+        (family | extra_family, kind | extra_kind)
+        for family, kind in ((socket.AF_VSOCK, socket.SOCK_STREAM), (socket.AF_ALG, socket.SOCK_SEQPACKET))
+        for extra_family, extra_kind in ((0, 0), (0, flags), (upper_half, 0), (0, upper_half))
+    ]
+    allowed = [(family, socket.SOCK_DGRAM) for family in (socket.AF_UNIX, socket.AF_INET, socket.AF_NETLINK)]
+
+    async def story(bench):
+        words = " ".join(f"{family:d} {kind:d}" for family, kind in refused + allowed)
+        text = await output(bench, f"python3 -c '{SOCKETS}' {words}", restricted=restricted)
+        assert list(map(int, text.split())) == [errno.EPERM] * len(refused) + [0] * len(allowed)
+
+    play(tmp_path, story)
+
+
+@on_x86
+@pytest.mark.skipif(not shutil.which("gcc"), reason="needs gcc")
+@pytest.mark.parametrize("restricted", [False, True])
+def test_32_bit_programs_keep_their_network_unless_the_namespace_is_restricted(tmp_path, restricted):
+    programs = tmp_path / "programs"
+    programs.mkdir()
+    for name, call, first, second in (("socketcall", 102, 1, "arguments"), ("socket", 359, 40, 1)):
+        values = (f"-DCALL={call}", f"-DFIRST={first}", f"-DSECOND={second}")
+        options = ("-m32", "-static", "-nostdlib", "-fno-pic", "-xc", "-o", programs / name)
+        subprocess.run(["gcc", *values, *options, "-"], input=SOCKETS_32, text=True, check=True)
+    try:
+        subprocess.run(programs / "socketcall", check=True)
+    except OSError:
+        pytest.skip("the kernel runs no 32-bit programs")
+
+    async def story(bench):
+        mounts = (Mount(host_path=str(programs), task_path="/programs"),)
+        script = "/programs/socketcall; echo $?; /programs/socket; echo $?"
+        text = await output(bench, script, mounts=mounts, restricted=restricted)
+        assert list(map(int, text.split())) == [errno.EPERM if restricted else 0, errno.EPERM]
+
+    play(tmp_path, story)
+
+
+def test_shared_memory_is_as_large_as_the_memory_limit(tmp_path):
+    async def story(bench):
+        async def size_mb(**limits):
+            text = await output(bench, "df -m --output=size /dev/shm", limits=Limits(**limits))
+            return int(text.split()[-1])
+
+        assert await size_mb(memory_mb=32) == 64
+        assert await size_mb(memory_mb=300) == 300
+        assert await size_mb(memory_mb=100, memory_max_mb=500) == 500
+        assert await size_mb(memory_mb=100, memory_max_mb=-1) >= psutil.virtual_memory().total // 2**20
 
     play(tmp_path, story)
 
