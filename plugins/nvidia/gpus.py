@@ -4,7 +4,7 @@ Theory: the library is opened once, and again after an error. Its calls block, w
 has an event loop of its own. A GPU that was there earlier and does not answer any more is reported as unhealthy.
 
 A task gets the variable NVIDIA_VISIBLE_DEVICES, by which NVIDIA's container runtime and its libraries choose the GPUs,
-and the device files, for drivers that hide the machine's devices.
+and the device files, for drivers that hide the machine's devices. For the others, the node adds CUDA_VISIBLE_DEVICES.
 """
 
 from __future__ import annotations

@@ -29,6 +29,7 @@ VARIABLES = {
         "NOMAD_MEMORY_LIMIT": "The task's `memory` in MB.",
         "NOMAD_MEMORY_MAX_LIMIT": "Its `memory_max` in MB; set only if that is higher than `memory`.",
         "NVIDIA_VISIBLE_DEVICES": "The ids of its NVIDIA GPUs, if it has any.",
+        "CUDA_VISIBLE_DEVICES": "The same ids for a task on the host's file system, unless its job sets the variable.",
     },
     "Ports": {
         "NOMAD_PORT_<label>": "The port to listen on: `to` if the port is mapped, else the node's port.",

@@ -20,6 +20,7 @@ from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.resources import AllocatedTask, DNSConfig, Network
+from daemon.node.devices.cuda import cuda_variables
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.volumes import csi_mounts, show, volume_mounts
@@ -282,6 +283,7 @@ def environment_of(
             task_dir=str(layout.local(task.name)),
             secrets_dir=str(layout.secrets(task.name)),
         )
+        devices = {**cuda_variables(devices), **devices}
     return task_environment(
         EnvInput(
             alloc=placed.alloc,
