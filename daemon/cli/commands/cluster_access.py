@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from daemon.api import acl, https, joining
+from daemon.api import acl, https, ingress, joining
 from daemon.api.agent import AGENT_HEALTH, AGENT_SELF, STATUS_LEADER, AgentSelfResponse
 from daemon.api.namespaces import NAMESPACE_GET
 from daemon.cli import contexts
@@ -20,11 +20,12 @@ from daemon.cli.text import clean, span
 from daemon.cli.views.join_tokens import JOIN_TOKENS
 from daemon.cli.with_session import with_session
 from daemon.model.acl import MANAGEMENT, Link, Token
-from daemon.model.addresses import is_loopback
+from daemon.model.addresses import is_loopback, is_public
 from daemon.model.armor import armor, unarmor
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.join_token import PREFIX, JoinTicket
+from daemon.model.route import CLUSTER, Route
 from daemon.rpc.address import parse_address
 
 
@@ -122,7 +123,7 @@ def _ns(seconds: float) -> int:
     "urls",
     multiple=True,
     metavar="URL",
-    help="Where the user reaches a server, if not at its own address. Can be repeated.",
+    help="Where the user reaches a server, if not at its own address: a proxy, or `ingress ui`. Can be repeated.",
 )
 @json_option
 @with_session
@@ -139,7 +140,7 @@ def invite(
 ) -> None:
     """Create an ACL token for a user, and print the command that gives them a context with it.
 
-    The context has the addresses of all servers, the cluster's CA, and the -namespace of this command.
+    The context has the addresses of all servers, the CA that verifies them, and the -namespace of this command.
     """
     has_one_source_of_rights = sum((login, management, bool(policies or roles))) == 1
     if not has_one_source_of_rights or (login and ttl_s is not None):
@@ -151,10 +152,12 @@ def invite(
     if session.namespace:
         session.call(NAMESPACE_GET, name=session.namespace)
     agent = session.call(AGENT_SELF)
-    ca, server_name = _tls_trust(session, agent)
-    if not urls:
+    has_own_urls = not urls
+    if has_own_urls:
         urls = _server_urls(session, agent)
     contexts.check_urls(urls)
+    route = None if has_own_urls else _route_at(session, urls, agent.config["ports"]["http"])
+    ca, server_name = _route_trust(session, route) if route else _tls_trust(session, agent)
     wanted = Token(
         name=name,
         type=MANAGEMENT if management else "client",
@@ -177,9 +180,41 @@ def invite(
             f"Send this line to {clean(name)} as you would a password. `encamp acl token delete "
             f"{made.accessor_id}` revokes it."
         )
+    if has_own_urls and not as_json and not any(map(is_public, _hosts(urls))):
+        session.console.note(
+            f"It works only where {', '.join(_hosts(urls))} can be reached. For a user outside that network, run "
+            "`encamp ingress ui HOST`, and invite with `-url https://HOST`."
+        )
     session.show(
         {"AccessorID": made.accessor_id, "Text": text}, f"encamp context import {text}", as_json=as_json
     )
+
+
+def _hosts(urls: tuple[str, ...]) -> list[str]:
+    return [urlsplit(url).hostname or "" for url in urls]
+
+
+def _route_at(session: Session, urls: tuple[str, ...], http_port: int) -> Route | None:
+    """The web UI's route, if the URLs lead to it. Raises: InvalidInput."""
+    try:
+        route = session.call(ingress.INGRESS_STATUS).ui
+    except PermissionDenied:  # an invitation with -login needs no management token
+        return None
+    # NAT may lead from the same host name to the servers' own port
+    is_routed = [
+        route is not None and urlsplit(url).hostname == route.host and urlsplit(url).port != http_port
+        for url in urls
+    ]
+    if any(is_routed) and not all(is_routed):
+        raise InvalidInput(
+            "the web UI's route has another certificate than the servers: name either the route or servers with -url"
+        )
+    return route if any(is_routed) else None
+
+
+def _route_trust(session: Session, route: Route) -> tuple[str, str]:
+    """As `_tls_trust`, for a route. Unless the cluster issues its certificate, the user's machine knows the CA."""
+    return session.call(ingress.INGRESS_ROOT).root if route.tls == CLUSTER else "", ""
 
 
 def _tls_trust(session: Session, agent: AgentSelfResponse) -> tuple[str, str]:

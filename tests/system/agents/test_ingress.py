@@ -20,6 +20,7 @@ from websockets.sync.client import connect
 from tests.support import grpc_app
 from tests.support.harness import wait_for
 from tests.support.ingress import CADDY, Browser, Load, Pebble, certificate, form_cluster, on, routed
+from tests.support.members import ENCAMP
 
 pytestmark = [
     pytest.mark.root,
@@ -284,6 +285,24 @@ def test_protocols_options_and_statistics(machines):
         victim(caddy).send_signal(number)
         wait_for("a new Caddy", lambda old=caddy: caddies(node) not in ([], [old]), 60)
         shop.wait()
+
+
+@pytest.mark.long
+def test_an_invitation_through_the_route_of_the_web_ui_trusts_the_routes_certificate(machines):
+    node, *_, desk = machines
+    form_cluster(node)
+    node.as_root("ingress", "ui", "-tls", "cluster", "ui.example.com")
+    invite = ("cluster", "invite", "ada", "-management")
+    assert "`encamp ingress ui HOST`" in node.as_root(*invite, code=None)
+    through_route = (*invite, "-url", "https://ui.example.com")
+    assert "either the route or" in node.as_root(*through_route, "-url", f"https://{node.ip}:4646", code=1)
+
+    desk.run(*node.as_root(*through_route).split()[1:])
+    (desk.home / "hosts").write_text(f"{node.ip} ui.example.com\n")
+    with_hosts = ("unshare", "--mount", "sh", "-ec", 'mount --bind hosts /etc/hosts; exec "$@"', "sh")
+    wait_for(
+        "the route", lambda: node.name in desk.shell(*with_hosts, *ENCAMP, "node", "status", code=None), 120
+    )
 
 
 @pytest.mark.long
