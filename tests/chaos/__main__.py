@@ -15,23 +15,25 @@ from functools import partial
 from pathlib import Path
 
 from tests.chaos import installation
+from tests.chaos.engine import MachineEngine
 from tests.chaos.machine import FIREWALLS
 from tests.chaos.programs import Failure
 from tests.chaos.rounds import ACTIONS, Round, random_rounds
 from tests.chaos.runner import Run
 from tests.chaos.sandbox import PATH, sandboxed
-from tests.support import known_failures, s3
+from tests.support import engines, known_failures, s3
 
 _PROGRAMS = (
     "systemctl dbus-daemon dockerd docker runc busybox ip iptables nft mkfs.ext4 curl openssl restic"
-    " pg_ctlcluster caddy pebble dnsmasq gcc musl-gcc /usr/bin/python3"
+    " pg_ctlcluster caddy pebble dnsmasq gcc musl-gcc /usr/bin/python3 udevadm chromium certutil docker-registry"
 )
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="make chaos",
-        usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [FIREWALL=NAME] [OUT=DIR]",
+        usage="%(prog)s [ROUND=NAMES] [MINUTES=N] [SEED=N] [ENCAMP=VERSION] [S3=1] [FIREWALL=NAME]"
+        " [ENGINE=NAME] [NETWORKD=0] [OUT=DIR]",
     )
     parser.add_argument("--round", default="")
     parser.add_argument("--minutes", type=float)
@@ -39,6 +41,8 @@ def main() -> int:
     parser.add_argument("--encamp")
     parser.add_argument("--s3", action="store_true")
     parser.add_argument("--firewall", choices=list(FIREWALLS), default="")
+    parser.add_argument("--engine", choices=list(engines.ENGINES), default=engines.DEFAULT.name)
+    parser.add_argument("--networkd", choices=["0", "1"], default="0")
     parser.add_argument("--out", type=lambda text: Path(text).absolute())
     parser.add_argument("--cache", type=Path, required=True)
     options = parser.parse_args()
@@ -50,14 +54,22 @@ def main() -> int:
         if options.out:
             options.out.mkdir(parents=True, exist_ok=True)
         own = str(Path(sys.executable).with_name("encamp"))
-        judged = installation.find(options.encamp or own, options.cache)
+        judged = installation.find(options.encamp or own, options.cache / "chaos")
+        engine = engines.named(options.engine)
+        engines.install(engine, options.cache)
         run = Run(
-            judged, options.known, is_checkout=not options.encamp, out=options.out, firewall=options.firewall
+            judged,
+            options.known,
+            is_checkout=not options.encamp,
+            out=options.out,
+            firewall=options.firewall,
+            engine=MachineEngine(engine, options.cache.resolve()),
+            has_networkd=options.networkd == "1",
         )
         if options.s3:
-            run.s3_program = s3.install(options.cache)
+            run.s3_program = s3.install(options.cache / "chaos")
         return sandboxed(partial(run.play_all, rounds))
-    except (Failure, ValueError, OSError) as error:
+    except (Failure, engines.InstallError, ValueError, OSError) as error:
         parser.error(str(error))
     except KeyboardInterrupt:
         return 130

@@ -25,7 +25,15 @@ mount -o bind /proc/sys/net proc/sys/net
 cat /proc/sys/kernel/random/uuid >run/boot_id
 mount -o bind,ro run/boot_id proc/sys/kernel/random/boot_id
 
-mount -t sysfs -o ro sysfs sys
+if [ -d etc/udev ]; then
+  # udev starts only if /sys is writable. It has no files of its own, so nothing is.
+  mount -t sysfs sysfs sys
+  for folder in sys/*; do
+    mount -o bind,ro "$folder" "$folder"
+  done
+else
+  mount -t sysfs -o ro sysfs sys
+fi
 hierarchies=$(grep -E ' /sys/fs/cgroup[^ ]* cgroup2? ' /proc/self/mounts)
 mount -t tmpfs -o mode=755 tmpfs sys/fs/cgroup
 echo "$hierarchies" | while read -r source place kind options _; do

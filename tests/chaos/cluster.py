@@ -18,6 +18,7 @@ import psutil
 from tests.chaos import network, outside
 from tests.chaos.checks import RECOVERY_S
 from tests.chaos.clients import SHOP, Clients
+from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
 from tests.chaos.installation import Installation
 from tests.chaos.machine import FIREWALLS, Machine
 from tests.chaos.programs import Failure, at_once, retry, run, wait_until
@@ -49,15 +50,30 @@ class Cluster:
     clients: Clients
 
     def __init__(
-        self, installation: Installation, cgroup: Cgroup, cleanup: ExitStack, firewall: str = ""
+        self,
+        installation: Installation,
+        cgroup: Cgroup,
+        cleanup: ExitStack,
+        firewall: str = "",
+        engine: MachineEngine = DEFAULT_ENGINE,
     ) -> None:
+        self.installation = installation
+        self.cgroup = cgroup
+        self.engine = engine
         #: the network share, which is the operator's working directory, and has the backups.
         self.share = WORK / "share"
         shutil.copytree(_HERE / "stack", self.share)
         cleanup.callback(shutil.rmtree, self.share)
-        self.machines = [Machine(number, WORK, cgroup, installation, firewall) for number in network.MACHINES]
+        self._new_machine = partial(
+            Machine,
+            directory=WORK,
+            cgroup=cgroup,
+            installation=installation,
+            firewall=firewall,
+            engine=engine,
+        )
+        self.machines = [self._new_machine(number) for number in network.MACHINES]
         cleanup.callback(at_once, Machine.remove, self.machines)
-        self._new_spare = partial(Machine, len(self.machines) + 1, WORK, cgroup, installation, firewall)
         #: whose machine a fault or a drain strikes: a job, or "leader".
         self.target = "db"
         #: the operator types no command on these machines.
@@ -66,6 +82,10 @@ class Cluster:
         self.versions = {"shop": 1, "notes": 1}
         self.command = installation.command
         self._cleanup = cleanup
+
+    def use_networkd(self) -> None:
+        """Before the setup: the machine that gets the database runs systemd-networkd."""
+        self.machines[1].install_networkd()
 
     def use_s3(self, program: Path) -> None:
         """Before the setup: keep the backups on an S3 server in the public network."""
@@ -135,7 +155,7 @@ class Cluster:
     def _prepare(self, machine: Machine) -> None:
         machine.boot()
         machine.run("cp", "local.hcl", "/etc/encamp")
-        machine.run("systemctl", "start", "docker")
+        machine.run("systemctl", "start", self.engine.unit)
         if machine.firewall:
             machine.run("sh", "-c", FIREWALLS[machine.firewall][1])
         for libc in ("glibc", "musl"):
@@ -144,7 +164,7 @@ class Cluster:
     @contextmanager
     def spare_machine(self) -> Iterator[Machine]:
         """A fourth machine, which is prepared like the others, but is in no cluster."""
-        machine = self._new_spare()
+        machine = self._new_machine(len(self.machines) + 1)
         try:
             self._prepare(machine)
             yield machine

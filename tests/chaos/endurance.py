@@ -84,7 +84,7 @@ def hung_engine(cluster: Cluster) -> None:
     """After a power loss of all machines, their container engines do not finish starting."""
     with _booting(cluster, "hung-engine"):
         for machine in cluster.machines:
-            drop_in = machine.root_disk.place / "etc/systemd/system/docker.service.d/hang.conf"
+            drop_in = machine.root_disk.place / f"etc/systemd/system/{machine.engine.service}.d/hang.conf"
             drop_in.parent.mkdir(exist_ok=True)
             drop_in.write_text("[Service]\nExecStartPre=sh -c 'while [ -e /hang ]; do sleep 1; done'\n")
             machine.run("touch", "/hang")

@@ -29,7 +29,7 @@ _HUNG_S = 30
 
 
 class Process(NamedTuple):
-    #: a part of its command line.
+    #: a part of its command line; empty for the container engine, which has its own.
     pattern: str
     #: the jobs whose requests pass through it. The control plane has none.
     serves: tuple[str, ...] = ()
@@ -45,7 +45,7 @@ PROCESSES = {
     "ingress": Process("-m daemon.ingress", _ROUTED),
     "caddy": Process("caddy run", _ROUTED),
     "proxy": Process("-m daemon.proxy", _ROUTED),
-    "docker": Process("dockerd", ("notes",)),
+    "docker": Process("", ("notes",)),
     "shop": Process(TASKS["shop"], ("shop",)),
     "db": Process(TASKS["db"], ("db",)),
 }
@@ -54,10 +54,11 @@ PROCESSES = {
 def _find(cluster: Cluster, name: str) -> tuple[Machine, psutil.Process]:
     """On the victim if it has such a process, or else on another machine."""
     machines = [cluster.victim(), *cluster.machines]
+    pattern = PROCESSES[name].pattern or cluster.engine.process
 
     def search() -> tuple[Machine, psutil.Process]:
         for machine in machines:
-            processes = machine.processes(PROCESSES[name].pattern)
+            processes = machine.processes(pattern)
             if processes:
                 # the supervisor's parent has the same command line, as do the others' newly forked children
                 return machine, processes[1 if name == "supervisor" and len(processes) > 1 else 0]

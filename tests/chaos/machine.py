@@ -1,6 +1,6 @@
-"""A machine: namespaces with their own boot id, systemd, Docker, firewall, and two ext4 disks.
+"""A machine: namespaces with their own boot id, systemd, container engine, firewall, and two ext4 disks.
 
-It shares only /usr and encamp's installation with this computer, both read-only.
+It shares only /usr and the installations of encamp and the engine with this computer, all read-only.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 
 from tests.chaos import network
+from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
 from tests.chaos.installation import Installation
 from tests.chaos.programs import Failure, Refusal, retry, run
 from tests.chaos.sandbox import Cgroup
@@ -44,16 +45,29 @@ COMMIT
 _DIRECTORIES = "dev proc sys run usr root tmp var/lib var/log var/tmp mnt/data etc/encamp etc/default etc/ssl"
 #: the rest of this computer's /etc stays out, because it may configure a real cluster or engine.
 _ETC = "alternatives group ld.so.cache nsswitch.conf os-release passwd protocols services ssl/certs"
-_UNITS = ("systemd-journald.service", "systemd-journal-flush.service", "dbus.service", "docker.service")
+_UNITS = ("systemd-journald.service", "systemd-journal-flush.service", "dbus.service")
+#: as on the images of several clouds. The machine's own links have other names, and keep their addresses.
+_DHCP_ON_ETHERNET = "[Match]\nName=en*\n\n[Network]\nDHCP=yes\n"
 _JOIN_CGROUPS = 'for group in $CGROUPS; do echo 0 >"$group/cgroup.procs"; done; exec unshare --cgroup "$@"'
 
 
 class Machine:
+    networks: tuple[str, ...] = tuple(network.SUBNETS)
+
     def __init__(
-        self, number: int, directory: Path, cgroup: Cgroup, installation: Installation, firewall: str = ""
+        self,
+        number: int,
+        directory: Path,
+        cgroup: Cgroup,
+        installation: Installation,
+        firewall: str = "",
+        *,
+        engine: MachineEngine = DEFAULT_ENGINE,
+        name: str = "",
     ) -> None:
         self.firewall = firewall
-        self.name = f"m{number}"
+        self.engine = engine
+        self.name = name or f"m{number}"
         self.private_address = f"{network.SUBNETS['lan']}.{number}"
         self.public_address = f"{network.SUBNETS['wan']}.{number}"
         self.root_disk = Disk(directory / self.name / "root", 8000)
@@ -64,8 +78,11 @@ class Machine:
         # not on a disk, so that the last lines before a power loss can be read
         self._journal = directory / self.name / "journal"
         self._journal.mkdir()
+        self._share = directory / "share"
         self._binds = [("ro", path, path) for path in installation.directories]
-        self._binds += [("rw", directory / "share", SHARE), ("rw", self._journal, "/var/log/journal")]
+        self._binds += [("rw", self._share, SHARE), ("rw", self._journal, "/var/log/journal")]
+        for place, folder in engine.folders().items():
+            self.show(folder, at=place)
         self._process: psutil.Popen | None = None
         self.root_disk.mount()
         self.data_disk.mount()
@@ -86,17 +103,46 @@ class Machine:
         (root / "etc/machine-id").write_text(f"{uuid.uuid4().hex}\n")
         (root / "etc/hostname").write_text(f"{self.name}\n")
         (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n")
-        (root / "etc/resolv.conf").write_text(f"nameserver {network.RESOLVER}\n")
-        enabled = root / "etc/systemd/system/multi-user.target.wants"
-        enabled.mkdir(parents=True)
-        for unit in _UNITS:
+        resolver = network.RESOLVER if "lan" in self.networks else network.OUTSIDE
+        (root / "etc/resolv.conf").write_text(f"nameserver {resolver}\n")
+        for name, text in self.engine.files().items():
+            self.configure(name, text)
+        self._enable(*_UNITS, self.engine.unit)
+
+    def configure(self, name: str, text: str) -> None:
+        """Write a file below /etc."""
+        file = self.root_disk.place / "etc" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+    def _enable(self, *units: str) -> None:
+        enabled = self.root_disk.place / "etc/systemd/system/multi-user.target.wants"
+        enabled.mkdir(parents=True, exist_ok=True)
+        for unit in units:
             (enabled / unit).symlink_to(f"/lib/systemd/system/{unit}")
+
+    def show(self, folder: Path, *, at: Path) -> None:
+        """From the next boot on, it sees a folder of this computer, read-only."""
+        self._binds.append(("ro", folder, at))
+
+    def install_networkd(self) -> None:
+        """From the next boot on, systemd-networkd manages every link whose name begins with `en`.
+
+        Without udev, networkd would configure a new link sooner than on a real machine, and so do less harm.
+        """
+        self.configure("systemd/network/10-ethernet.network", _DHCP_ON_ETHERNET)
+        # udev also hears of this computer's other devices. An empty file masks the rules for those.
+        for rules in Path("/lib/udev/rules.d").iterdir():
+            if "-net-" not in rules.name:
+                self.configure(f"udev/rules.d/{rules.name}", "")
+        sockets = ("systemd-udevd-control.socket", "systemd-udevd-kernel.socket")
+        self._enable(*sockets, "systemd-udevd.service", "systemd-networkd.service")
 
     # ---- power ----
 
     def boot(self, *, has_data_disk: bool = True) -> None:
         """Returns as soon as systemd runs."""
-        network.plug_in(self.name, self._number)
+        network.plug_in(self.name, self._number, self.networks)
         in_network = ("nsenter", f"--net=/run/netns/{self.name}")
         if not self.firewall:
             run(*in_network, "iptables-restore", stdin=_FIREWALL)
@@ -146,7 +192,7 @@ class Machine:
         for process in self.processes():
             with suppress(psutil.Error):
                 process.suspend()
-        network.unplug(self.name)
+        network.unplug(self.name, self.networks)
         for disk in (self.root_disk, self.data_disk):
             disk.lose_power()
         for process in self.processes():
@@ -168,11 +214,24 @@ class Machine:
 
     def run(self, *words: str | Path, timeout_s: float = 120) -> str:
         """Run a command as root, in the share. Raises: Failure."""
+        return run(*words, prefix=self.inside(), timeout_s=timeout_s)
+
+    def inside(self) -> tuple[str, ...]:
+        """The words that make a command run there. Raises: Failure."""
         first = self.processes()[:1]
         if not first:
             raise Refusal(f"{self.name} is off")
-        inside = ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
-        return run(*words, prefix=inside, timeout_s=timeout_s)
+        return ("nsenter", "--all", f"--target={first[0].pid}", "env", "-C", SHARE)
+
+    def shell(self, line: str, *, timeout_s: float = 600) -> str:
+        """The standard output of a line that root types in the share. Raises: Failure."""
+        return self.run("sh", "-c", line, timeout_s=timeout_s)
+
+    def write(self, name: str, text: str) -> None:
+        """Save a file where `shell` finds it."""
+        file = self._share / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
 
     @property
     def pid(self) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 from tests.chaos.programs import retry, run
@@ -16,10 +16,12 @@ SUBNETS = {"lan": "10.77.0", "wan": "198.51.100"}
 OUTSIDE = f"{SUBNETS['wan']}.254"
 RESOLVER = f"{SUBNETS['lan']}.254"
 MACHINES = (1, 2, 3)
-HOST_NAMES = ("shop.example.com", "store.example.com", "www.example.com", "notes.example.com")
+UI_HOST_NAME = "encamp.example.com"
+HOST_NAMES = ("shop.example.com", "store.example.com", "www.example.com", "notes.example.com", UI_HOST_NAME)
 ACME_DIRECTORY = f"https://{OUTSIDE}:14000/dir"
-#: the certificate of that URL, and the root of those that the authority issues.
+#: the certificate of that address and its key, and the root of those that the authority issues.
 ACME_CERTIFICATE = WORK / "acme.pem"
+ACME_KEY = WORK / "acme.key"
 ACME_ROOT = WORK / "acme-root.pem"
 
 
@@ -48,14 +50,13 @@ def _start_resolver() -> None:
 
 
 def _start_authority() -> None:
-    key = WORK / "acme.key"
     request = f"req -x509 -newkey rsa:2048 -nodes -subj /CN=acme -addext subjectAltName=IP:{OUTSIDE}"
-    run("openssl", *request.split(), "-keyout", key, "-out", ACME_CERTIFICATE)
+    run("openssl", *request.split(), "-keyout", ACME_KEY, "-out", ACME_CERTIFICATE)
     settings = {
         "listenAddress": ":14000",
         "managementListenAddress": ":15000",
         "certificate": str(ACME_CERTIFICATE),
-        "privateKey": str(key),
+        "privateKey": str(ACME_KEY),
         "httpPort": 80,
         "tlsPort": 443,
     }
@@ -66,21 +67,25 @@ def _start_authority() -> None:
     ACME_ROOT.write_text(retry(lambda: run("curl", "-q", "-fsS", "--cacert", ACME_CERTIFICATE, root), 60))
 
 
-def plug_in(machine: str, number: int) -> None:
-    """Create the network namespace of a machine, with a link to each network."""
+def plug_in(machine: str, number: int, networks: Collection[str] = SUBNETS) -> None:
+    """Create the network namespace of a machine, with a link to each of these networks."""
     run("ip", "netns", "add", machine)
     inside = ("ip", "-n", machine)
     run(*inside, "link", "set", "lo", "up")
     for index, (name, subnet) in enumerate(SUBNETS.items()):
+        if name not in networks:
+            continue
         port = f"{machine}-{name}"
         run("ip", "link", "add", port, "master", name, "up", "type", "veth", "peer", name, "netns", machine)
         run(*inside, "link", "set", name, "address", f"02:00:00:00:0{index}:0{number}", "up")
         run(*inside, "address", "add", f"{subnet}.{number}/24", "dev", name)
     run(*inside, "route", "add", "default", "via", OUTSIDE)
+    if "lan" not in networks:
+        run(*inside, "route", "add", "unreachable", f"{SUBNETS['lan']}.0/24")
 
 
-def unplug(machine: str) -> None:
-    for name in SUBNETS:
+def unplug(machine: str, networks: Collection[str] = SUBNETS) -> None:
+    for name in networks:
         run("ip", "link", "delete", f"{machine}-{name}")
     run("ip", "netns", "delete", machine)
 

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
-from tests.chaos import endurance, faults, membership, operations, recipes
+from tests.chaos import endurance, faults, membership, operations, recipes, teams
 from tests.chaos.cluster import Cluster
 
 TARGETS = ("db", "notes", "worker", "leader")
@@ -66,7 +66,7 @@ ENDURANCE = {
 RECIPES = {
     **_actions(_EVERYTHING, recipes.patch_all, recipes.off_and_on, recipes.change_address),
     **_actions(_EVERYTHING, recipes.replace_machine, recipes.remove_machine),
-    **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse),
+    **_actions(_EVERYTHING, recipes.remove_user, recipes.rehearse, teams.invitation, teams.teams),
 }
 ACTIONS = OPERATIONS | FAULTS | SIGNALS | ENDURANCE | RECIPES | _actions("", operations.quiet)
 

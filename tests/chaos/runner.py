@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.chaos import network, report
 from tests.chaos.cluster import Cluster
+from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
 from tests.chaos.installation import Installation
 from tests.chaos.play import Result, play
 from tests.chaos.programs import Failure
@@ -30,6 +31,8 @@ class Run:
     #: None: the backups go to the network share.
     s3_program: Path | None = None
     firewall: str = ""
+    engine: MachineEngine = DEFAULT_ENGINE
+    has_networkd: bool = True
     _results: list[Result] = field(default_factory=list)
     _cluster: Cluster | None = None
 
@@ -57,8 +60,10 @@ class Run:
 
     def _set_up(self, cgroup: Cgroup, cleanup: ExitStack) -> None:
         print(f"{_clock()} setting up a cluster with {self.installation.command}")
-        self._cluster = Cluster(self.installation, cgroup, cleanup, self.firewall)
+        self._cluster = Cluster(self.installation, cgroup, cleanup, self.firewall, self.engine)
         cleanup.callback(self._leave_cluster)
+        if self.has_networkd:
+            self._cluster.use_networkd()
         if self.s3_program is not None:
             self._cluster.use_s3(self.s3_program)
         self._cluster.set_up()
