@@ -12,7 +12,12 @@ from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
 class NodeStub(Wire, frozen=True, kw_only=True):
     """A node in a list."""
 
-    newer: ClassVar[dict[str, int]] = {"host_volumes": 3, "last_drain": 3, "disk_problem": 4}
+    newer: ClassVar[dict[str, int]] = {
+        "host_volumes": 3,
+        "last_drain": 3,
+        "disk_problem": 4,
+        "network_problem": 6,
+    }
 
     id: str
     name: str
@@ -26,6 +31,7 @@ class NodeStub(Wire, frozen=True, kw_only=True):
     #: why the node takes no new work although it is eligible.
     quarantine: str = ""
     disk_problem: str = ""
+    network_problem: str = ""
     status: str = ""
     status_description: str = ""
     drivers: dict[str, DriverInfo] = {}
@@ -49,6 +55,7 @@ def node_stub(node: Node) -> NodeStub:
         scheduling_eligibility=node.scheduling_eligibility.value,
         quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
         disk_problem=node.disk_problem,
+        network_problem=node.network_problem,
         status=node.status.value,
         status_description=node.status_description,
         drivers=node.drivers,

@@ -6,14 +6,23 @@ from daemon.health.deadlines import Deadlines
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import TaskGroup
-from daemon.model.node import BRIDGE_BLOCKED, LOST_ADDRESSES, MESH_FAILING, MESH_PROBLEM, VOLUME_PROBLEM, Node
+from daemon.model.node import (
+    BRIDGE_BLOCKED,
+    CUT_OFF,
+    CUT_OFF_CAUSE,
+    LOST_ADDRESSES,
+    MESH_FAILING,
+    MESH_PROBLEM,
+    VOLUME_PROBLEM,
+    Node,
+)
 from daemon.model.volume import source_of
 from daemon.state.state import State
 
 #: an agent that restarts in this time does not put its tasks in doubt.
 AGENT_RESTART_NS = 30 * NS_PER_S
 #: the beginnings and the end of the attributes in which a node reports problems of its allocations.
-_PROBLEMS = (BRIDGE_BLOCKED, LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
+_PROBLEMS = (BRIDGE_BLOCKED, CUT_OFF, LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
 _PAUSED = ".paused"
 
 
@@ -43,6 +52,8 @@ def why_in_doubt(state: State, alloc: Allocation, group: TaskGroup, deadlines: D
             return f"driver {task.driver} is unhealthy on node {node.name}: {driver.health_description}"
         if alloc.id in node.attributes.get(f"unique.driver.{task.driver}{_PAUSED}", ""):
             return "one of its containers is paused"
+    if alloc.id in node.attributes.get(CUT_OFF, ""):
+        return f"on node {node.name}, {node.attributes.get(CUT_OFF_CAUSE, 'it is cut off')}"
     if MESH_PROBLEM in node.attributes and group.connects:
         return f"on node {node.name}, {node.attributes[MESH_PROBLEM]}"
     if lost := node.attributes.get(LOST_ADDRESSES):

@@ -312,6 +312,16 @@ def _drivers(facts: Facts) -> Found:
         )
 
 
+def _networks(facts: Facts) -> Found:
+    for node in facts.nodes:
+        if node.network_problem and node.status == "ready":
+            yield (
+                "warning",
+                f"the bridge network of {node.name} does not work: {node.network_problem}",
+                f"See {AGENT_LOG}. `encamp node drain -enable {shlex.quote(node.name)}` moves its tasks away.",
+            )
+
+
 def _routes(facts: Facts) -> Found:
     alerts = {each.id for each in facts.alerts or ()}
     # a job that was scaled to 0, or whose only instance is being replaced, leaves its route empty without an alert
@@ -380,6 +390,7 @@ _RULES: dict[str, Callable[[Facts], Found]] = {
     "Settings": _settings,
     "Backups": storage_rules.state_backups,
     "Drivers": _drivers,
+    "Networks": _networks,
     "Routes": _routes,
     "Spreads": _spreads,
     "Notifiers": _notifiers,

@@ -18,6 +18,8 @@ MOVED_ADDRESSES = "unique.network.moved-addresses"
 MESH_FAILING = "unique.mesh.failing"
 #: why other machines cannot reach the ports that are mapped to the bridge.
 BRIDGE_BLOCKED = "unique.network.bridge-blocked"
+#: the ids of the allocations whose networks the agent cannot repair, with commas; and a clause about the first.
+CUT_OFF, CUT_OFF_CAUSE = "unique.network.cut-off", "unique.network.cut-off-cause"
 #: the attribute of a node that maps ports only at their own addresses.
 PRIVATE_PORTS = "network.ports.private"
 #: followed by the directory of a volume: why that cannot be written.
@@ -298,6 +300,11 @@ class Node(Wire, frozen=True, kw_only=True):
     def disk_problem(self) -> str:
         """Why the node has no disk space for new work; "" if it has. Its allocations stay."""
         return self.attributes.get(DISK_PROBLEM, "")
+
+    @property
+    def network_problem(self) -> str:
+        """What keeps packets from its bridged allocations, although the agent tries to repair it; "" if nothing."""
+        return self.attributes.get(BRIDGE_BLOCKED) or self.attributes.get(CUT_OFF_CAUSE, "")
 
     @property
     def ready(self) -> bool:

@@ -21,7 +21,9 @@ from daemon.node.config import NodeConfig
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.identity import load_identity
+from daemon.node.network import networkd
 from daemon.node.network.kinds import AllNetworks
+from daemon.node.network.plan import Bridge
 from daemon.rpc.local_agents import answers
 from plugins import mounts
 from plugins.cgroups.detect import find_machine
@@ -137,6 +139,7 @@ def _remove_networks(config: NodeConfig) -> None:
         networks.keep_only(())
     if left := next(config.state_path.glob("*networks/*/"), None):
         raise OSError(f"that of allocation {left.name} could not be removed")
+    networkd.forget(Bridge.of(config.client))
 
 
 def _unmount(config: NodeConfig) -> None:

@@ -73,6 +73,8 @@ def node_pairs(
                 clean(f"{node.disk_problem}; its tasks continue, and the node accepts no new allocations"),
             )
         )
+    if node.network_problem:
+        items.append(("Network", clean(node.network_problem)))
     mark = node.quarantine
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))

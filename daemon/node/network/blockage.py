@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Collection
 from contextlib import suppress
-from pathlib import Path
 
-from daemon.node.network import programs
+import psutil
+
+from daemon.node.network import kernel, programs
+from daemon.node.network.drift import IP_FORWARD
 from daemon.node.network.firewall import IPTABLES_INPUT, denies_bridge
 from daemon.node.network.plan import Bridge
 
@@ -19,10 +22,17 @@ _DROPS_ALL = re.compile(r"(?m)policy drop|^\s*(counter )?(log .*)?(drop|reject)\
 _ONLY_KNOWN_CONNECTIONS = re.compile(r"ct state (?!.*(\bnew\b|!=))")
 
 
-def why_blocked() -> str:
-    """A clause with the remedy; "" if any new connection may pass. Raises: NetworkProblem, OSError."""
-    if Path("/proc/sys/net/ipv4/ip_forward").read_text().strip() == "0":
-        return "IP forwarding is off; run `sysctl net.ipv4.ip_forward=1` there"
+def why_blocked(port_addresses: Collection[str]) -> str:
+    """A clause with the remedy; "" if any new connection may pass. Raises: NetworkProblem, OSError.
+
+    `port_addresses`: the node's addresses that the scheduler has given to the ports.
+    """
+    for device, entries in psutil.net_if_addrs().items():
+        sysctl = f"net/ipv4/conf/{device}/forwarding"
+        has_ports = any(entry.address in port_addresses for entry in entries)
+        # without forwarding in general, the repair has failed, and says so
+        if has_ports and device != "lo" and kernel.is_off(sysctl) and not kernel.is_off(IP_FORWARD):
+            return f"IP forwarding is off for the interface {device}; run `sysctl {sysctl}=1` there"
     for item in json.loads(programs.run("nft", "--json", "list", "chains"))["nftables"]:
         chain = item.get("chain", {})
         drops = chain.get("hook") == "forward" and chain.get("policy") == "drop"
@@ -31,7 +41,8 @@ def why_blocked() -> str:
         name = chain["family"], chain["table"], chain["name"]
         rules = programs.run("nft", "list", "chain", *name).splitlines()
         if not any(_MAY_ACCEPT.search(rule) and not _ONLY_KNOWN_CONNECTIONS.search(rule) for rule in rules):
-            return f"the nftables chain `{' '.join(name)}` drops them; `encamp help networks` has the rules to add"
+            remedy = "`encamp help networks` has the rules to add"
+            return f"the nftables chain `{' '.join(name)}` drops forwarded packets; {remedy}"
     return ""
 
 

@@ -27,7 +27,7 @@ from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.model.text import NotText, read_text
 from daemon.node.env.interpolate import Interpolator
-from daemon.node.network import programs
+from daemon.node.network import kernel, programs
 from daemon.node.network.links import is_namespace
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE, mappings
@@ -210,6 +210,7 @@ class CniNetworks:
             namespace.unlink(missing_ok=True)
             programs.ip([f"netns add {namespace.name}"])
             programs.ip(["link set dev lo up"], namespace=namespace.name)
+            kernel.in_namespaces([(namespace, kernel.allow_as_docker)])
             result: dict[str, Any] = {}
             for plugin in chain.plugins:
                 result = json.loads(self._ask("ADD", lease, plugin, result) or "{}") or result

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -19,11 +20,18 @@ from daemon.node.network.cni import CniNetworks, arguments
 from daemon.node.network.conflicts import PortConflicts
 from daemon.node.network.listeners import require_addresses
 from daemon.node.network.networks import AllocNetwork, Networks
-from daemon.node.network.plan import Bridge, Mapping, Membership
+from daemon.node.network.plan import Bridge, Mapping, Membership, TaskSettings
 from daemon.node.network.programs import NetworkProblem
 
 #: the first allocation of a batch waits for the last one, some 5 ms for each.
 _BATCH_MAX = 50
+
+
+class _Request(NamedTuple):
+    alloc_id: str
+    ports: Collection[AllocatedPort]
+    membership: Membership
+    settings: TaskSettings
 
 
 class AllNetworks:
@@ -101,7 +109,8 @@ class AllNetworks:
             network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
             network = replace(network, name_server=self.on_cni(alloc.id, network))
         else:
-            network = await self._attaching.do((alloc.id, ports, _membership(alloc, group.networks[0])))
+            request = _Request(alloc.id, ports, _membership(alloc, group.networks[0]), TaskSettings.of(group))
+            network = await self._attaching.do(request)
         modes = [each.address_mode for each in group.services]
         modes += [check.address_mode for each in group.services for check in each.checks]
         if "alloc_ipv6" in modes and not network.address_ipv6:
@@ -133,11 +142,11 @@ class AllNetworks:
             has_ipv6=bool(self._bridge.bridge.subnet_ipv6),
         )
 
-    def _attach_all(
-        self, wanted: Sequence[tuple[str, Collection[AllocatedPort], Membership]]
-    ) -> list[AllocNetwork]:
+    def _attach_all(self, requests: Sequence[_Request]) -> list[AllocNetwork]:
         return self._bridge.attach(
-            {id_: ports for id_, ports, _ in wanted}, {id_: member for id_, _, member in wanted}
+            {request.alloc_id: request.ports for request in requests},
+            {request.alloc_id: request.membership for request in requests},
+            {request.alloc_id: request.settings for request in requests},
         )
 
     def _detach_all(self, alloc_ids: Sequence[str]) -> list[None]:

@@ -5,41 +5,32 @@ Each function raises NetworkProblem or OSError, and may then be called again.
 
 from __future__ import annotations
 
-import fcntl
 import os
-import socket
-import struct
-from collections.abc import Collection, Iterable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
-from daemon.node.network import programs
+from daemon.node.network import kernel, programs
 from daemon.node.network.plan import (
     INSIDE,
     Bridge,
     Lease,
+    TaskSettings,
     cable,
     inside_links,
     namespace_name,
     plug,
-    port_name,
+    port_names,
     quiet,
     unplug,
-    uplinks,
 )
 from daemon.node.network.programs import NAMESPACES, has_link
-from plugins import syscalls
-
-_ETHERNET_MTU = 1500
-#: netdevice(7): the request for an interface's MTU, and its `struct ifreq`.
-_SIOCGIFMTU = 0x8921
-_IFREQ = struct.Struct("16si20x")
 
 
-def namespace_of(bridge: Bridge, alloc_id: str) -> Path:
+def namespace_of(lease: Lease) -> Path:
     """Where the namespace of an allocation is mounted."""
-    return NAMESPACES / namespace_name(bridge, alloc_id)
+    return NAMESPACES / namespace_name(lease.bridge, lease.alloc_id)
 
 
 def is_namespace(path: Path) -> bool:
@@ -49,64 +40,66 @@ def is_namespace(path: Path) -> bool:
     return False
 
 
-def is_connected(bridge: Bridge, alloc_id: str) -> bool:
+def keep_name(lease: Lease) -> bool:
+    """Whether the allocation's namespace is mounted. If `ip netns delete` has taken its name, it gets it back."""
+    namespace = namespace_of(lease)
+    if is_namespace(namespace):
+        return True
+    # the kernel removes the port with the namespace. So as long as the port exists, no other has that inode
+    pid = kernel.process_in(lease.namespace_inode) if has_link(lease.port) else None
+    if pid is None:
+        return False
+    namespace.unlink(missing_ok=True)
+    programs.ip([f"netns attach {namespace.name} {pid}"])
+    return True
+
+
+def is_connected(lease: Lease) -> bool:
     """Whether the allocation has its namespace and its link."""
-    return is_namespace(namespace_of(bridge, alloc_id)) and has_link(port_name(alloc_id))
+    return keep_name(lease) and has_link(lease.port)
 
 
-def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
+def hairpins(bridge: Bridge) -> dict[str, bool]:
+    """The interfaces in the bridge, and whether they are in hairpin mode."""
+    return {
+        link["ifname"]: link.get("linkinfo", {}).get("info_slave_data", {}).get("hairpin", True)
+        for link in programs.links("master", bridge.name)
+    }
+
+
+def connect(bridge: Bridge, leases: Collection[Lease], settings: Mapping[str, TaskSettings]) -> None:
     """Make the namespaces that do not exist, and connect all of them anew with the bridge."""
+    if not leases:
+        return
     has_ipv6 = Path("/proc/sys/net/ipv6").exists()
-    mtu = _mtu()
-    _remove(bridge, [port_name(lease.alloc_id) for lease in leases])
+    mtu = kernel.uplink_mtu()
+    _remove(bridge, [name for lease in leases for name in port_names(lease.alloc_id)])
     lines = []
     for lease in leases:
-        namespace = namespace_of(bridge, lease.alloc_id)
+        namespace = namespace_of(lease)
         if not is_namespace(namespace):
             # a crash, or a reboot where /run is on a disk, leaves a file that is no namespace
             namespace.unlink(missing_ok=True)
             lines.append(f"netns add {namespace.name}")
-        lines.append(cable(bridge, lease.alloc_id, mtu))
+        lines.append(cable(lease, mtu))
         if has_ipv6:
-            lines.append(quiet(port_name(lease.alloc_id)))
-        lines += plug(bridge, lease.alloc_id)
+            lines.append(quiet(lease.port))
+        lines += plug(bridge, lease.port)
     programs.ip(lines)
     first = [quiet(INSIDE)] if has_ipv6 and not bridge.subnet_ipv6 else []
     for lease in leases:
         inside = [*first, *inside_links(bridge, lease.address)]
         programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
-        if lease.membership.name:
-            # in a thread that ends afterwards, because it enters the namespace
-            with ThreadPoolExecutor(1) as thread:
-                thread.submit(_allow_as_docker, namespace_of(bridge, lease.alloc_id)).result()
+    kernel.in_namespaces(
+        (namespace_of(lease), partial(kernel.allow_as_docker, settings[lease.alloc_id].sysctls))
+        for lease in leases
+    )
 
 
-def _allow_as_docker(namespace: Path) -> None:
-    """Images expect that any user may listen on low ports, and ping. A container may have /proc/sys read-only."""
-    with namespace.open() as file:
-        syscalls.setns(file.fileno(), syscalls.CLONE_NEWNET)
-    for name, value in (("ip_unprivileged_port_start", "0"), ("ping_group_range", "0 2147483647")):
-        with suppress(OSError):
-            Path("/proc/sys/net/ipv4", name).write_text(value)
-
-
-def _mtu() -> int:
-    """The largest packet that the node can pass on whole. Larger ones would hang wherever ICMP is filtered."""
-    found = [_ETHERNET_MTU]
-    with socket.socket(type=socket.SOCK_DGRAM) as asking:
-        for device in uplinks(Path("/proc/thread-self/net/route").read_text()):
-            # a route that rejects has no interface
-            with suppress(OSError):
-                found.append(
-                    _IFREQ.unpack(fcntl.ioctl(asking, _SIOCGIFMTU, _IFREQ.pack(device.encode(), 0)))[1]
-                )
-    return min(found)
-
-
-def disconnect(bridge: Bridge, alloc_ids: Collection[str]) -> None:
+def disconnect(bridge: Bridge, leases: Collection[Lease]) -> None:
     """Remove the links and the namespaces of these allocations, as far as they exist."""
-    namespaces = [namespace_of(bridge, each) for each in alloc_ids]
-    _remove(bridge, map(port_name, alloc_ids), namespaces)
+    namespaces = [namespace_of(lease) for lease in leases]
+    _remove(bridge, [name for lease in leases for name in port_names(lease.alloc_id)], namespaces)
     for namespace in namespaces:
         namespace.unlink(missing_ok=True)
 
@@ -120,7 +113,7 @@ def remove_bridge(bridge: Bridge) -> None:
     lines = [
         f"netns delete {each.name}"
         for each in NAMESPACES.glob(f"{name}-*")
-        if port_name(each.name.removeprefix(f"{name}-")) in ports
+        if ports.intersection(port_names(each.name.removeprefix(f"{name}-")))
     ]
     _remove(bridge, sorted(ports))
     programs.ip([*lines, f"link delete dev {name}"])

@@ -1,9 +1,10 @@
 """The networks of this node's allocations: makes them, keeps them as they should be, and removes them.
 
 Theory: a lease is on disk before anything is made for it, and is removed last. So whatever a crash, a reboot or another
-program leaves half-made, `attach` completes it and `detach` removes it. The bridge and the rules exist as long as there
-is a lease. An abstract socket, which is gone as soon as its process is, tells a second agent on the same machine that
-the bridge is in use. All methods but `watch` block, and may be called from several threads.
+program leaves half-made, `attach` completes it and `detach` removes it. In between, `repair` compares the kernel's
+network with the leases, restores what is missing, and reports what it cannot restore. The bridge and the rules exist as
+long as there is a lease. An abstract socket, which is gone as soon as its process is, tells a second agent on the same
+machine that the bridge is in use. All methods but `watch` block, and may be called from several threads.
 """
 
 from __future__ import annotations
@@ -19,11 +20,12 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.model.addresses import CONTAINER_BRIDGES, is_loopback
-from daemon.model.node import BRIDGE_BLOCKED, Node, NodeNetwork
+from daemon.model.addresses import is_loopback
+from daemon.model.node import BRIDGE_BLOCKED, CUT_OFF, CUT_OFF_CAUSE, Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
-from daemon.node.network import links, programs
+from daemon.node.network import kernel, links, networkd, programs
 from daemon.node.network.blockage import dns_blocker, why_blocked
+from daemon.node.network.drift import Drift, Recurrences, wanted_sysctls
 from daemon.node.network.firewall import forwarding, no_forwarding
 from daemon.node.network.plan import (
     LOCALHOST,
@@ -31,21 +33,22 @@ from daemon.node.network.plan import (
     Bridge,
     Lease,
     Membership,
+    TaskSettings,
     bridge_links,
     bridge_settings,
     conflict,
     conflict_ipv6,
     free_address,
+    legacy_port_name,
     mappings,
     mark_of,
     plug,
-    port_name,
 )
 from daemon.node.network.plan import Mapping as PortMapping
 from daemon.node.network.programs import NetworkProblem, has_link
+from daemon.node.network.repair import repair_links
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
-from daemon.node.network.segments import segment_rules
-from plugins.fingerprint.files import text_of
+from daemon.node.network.segments import segment_rules, segment_tables
 from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
@@ -93,6 +96,12 @@ class Networks:
         self.dns_port = 0
         #: why other machines cannot reach the mapped ports, as of the last repair.
         self.blockage = ""
+        #: the allocations whose own network cannot be repaired, each with the reason.
+        self.cut_off: dict[str, str] = {}
+        self._recurrences = Recurrences()
+        #: the allocations that this agent has attached, and the node's addresses of their ports.
+        self._attached: dict[str, TaskSettings] = {}
+        self._port_addresses: dict[str, set[str]] = {}
         #: why the bridge could not be made now, while no allocation has it. Docker may have taken its range.
         self._overlap = ""
         #: see `dns_blocker`; None: not known yet.
@@ -106,7 +115,7 @@ class Networks:
         self._lock = threading.Lock()
         #: the allocations that the rules know.
         self._shown: set[str] = set()
-        #: the rules without the ports, as they should be listed; "": not known yet.
+        #: the rules as they should be listed; "": not known yet.
         self._rules = ""
         self._claim: socket.socket | None = None
 
@@ -118,7 +127,8 @@ class Networks:
             except msgspec.MsgspecError:
                 log.error("%s was damaged; its network is recreated", path)
                 continue
-            self._leases[lease.alloc_id] = lease
+            has_legacy_port = has_link(legacy_port_name(lease.alloc_id))
+            self._leases[lease.alloc_id] = msgspec.structs.replace(lease, has_legacy_port=has_legacy_port)
             # other settings count as soon as the agent starts without such allocations
             self.bridge = lease.bridge
         # without this file, replacements get new addresses
@@ -158,10 +168,10 @@ class Networks:
             return str(problem)
 
     def _conflict(self) -> str:
-        bridge, routes = self.bridge, Path("/proc/self/net")
-        if other := conflict(bridge, (routes / "route").read_text()):
+        bridge = self.bridge
+        if other := conflict(bridge, kernel.read_routes()):
             return f"bridge_network_subnet {bridge.subnet} overlaps {other}; choose another range"
-        if bridge.subnet_ipv6 and (other := conflict_ipv6(bridge, (routes / "ipv6_route").read_text())):
+        if bridge.subnet_ipv6 and (other := conflict_ipv6(bridge, kernel.read_routes_ipv6())):
             return f"bridge_network_subnet_ipv6 {bridge.subnet_ipv6} overlaps {other}; choose another range"
         return ""
 
@@ -175,12 +185,19 @@ class Networks:
         attributes = {**node.attributes, "network.bridge": self.bridge.subnet}
         if self.blockage:
             attributes[BRIDGE_BLOCKED] = self.blockage
+        if cut_off := self.cut_off:
+            first = min(cut_off)
+            attributes[CUT_OFF] = ",".join(sorted(cut_off))
+            attributes[CUT_OFF_CAUSE] = f"allocation {first[:8]} is cut off: {cut_off[first]}"
         return msgspec.structs.replace(node, attributes=attributes, node_resources=total)
 
     # allocations
 
     def attach(
-        self, wanted: Mapping[str, Collection[AllocatedPort]], members: Mapping[str, Membership] | None = None
+        self,
+        wanted: Mapping[str, Collection[AllocatedPort]],
+        members: Mapping[str, Membership] | None = None,
+        settings: Mapping[str, TaskSettings] | None = None,
     ) -> list[AllocNetwork]:
         """Make what is missing of the networks of these allocations, with their ports.
 
@@ -188,6 +205,7 @@ class Networks:
         """
         if self.problem:
             raise NetworkProblem(self.problem)
+        settings = {alloc_id: (settings or {}).get(alloc_id, TaskSettings()) for alloc_id in wanted}
         with self._lock:
             leases = [
                 self._lease(each, ports, (members or {}).get(each, Membership()))
@@ -199,21 +217,20 @@ class Networks:
             if self.dns_port and self._dns_blocker is None:
                 self._dns_blocker = dns_blocker(self.bridge)
             is_dns_open = bool(self.dns_port) and not self._dns_blocker
-            new = [
-                each
-                for each in leases
-                if not (each.is_complete and links.is_connected(self.bridge, each.alloc_id))
-            ]
+            new = [each for each in leases if not (each.is_complete and links.is_connected(each))]
             self._mark(new, is_complete=False)
-            links.connect(self.bridge, new)
+            links.connect(self.bridge, new, settings)
             self._show()
             static = [port for each in new for port in wanted[each.alloc_id] if port.static]
             programs.forget_flows(self.bridge, [port.value for port in static if port.protocol != "tcp"])
-            self._mark(new, is_complete=True)
+            self._mark(leases, is_complete=True)
+            self._attached |= settings
+            for alloc_id, ports in wanted.items():
+                self._port_addresses[alloc_id] = {port.host_ip for port in ports}
         return [
             AllocNetwork(
                 address=lease.address,
-                namespace=str(links.namespace_of(self.bridge, lease.alloc_id)),
+                namespace=str(links.namespace_of(lease)),
                 directory=str(self._directory / lease.alloc_id),
                 address_ipv6=self.bridge.ipv6_of(lease.address),
                 name_server=self.bridge.gateway if self.dns_port else "",
@@ -294,6 +311,7 @@ class Networks:
     def _isolate(self, changed: Iterable[Lease]) -> None:
         """Write the rules of all segments, if any of these allocations is in one."""
         if any(each.membership.segments for each in changed):
+            self._rules = ""
             try:
                 programs.nft(segment_rules(self.bridge, self._leases.values()))
             except NetworkProblem as problem:
@@ -309,8 +327,12 @@ class Networks:
 
     def _mark(self, leases: Iterable[Lease], *, is_complete: bool) -> None:
         for lease in leases:
+            inode = links.namespace_of(lease).stat().st_ino if is_complete else 0
+            marked = msgspec.structs.replace(lease, is_complete=is_complete, namespace_inode=inode)
             if self._leases[lease.alloc_id].is_complete != is_complete:
-                self._store(msgspec.structs.replace(lease, is_complete=is_complete))
+                self._store(marked)
+            # the lease of an older agent gets its inode without a write, which a full disk would refuse
+            self._leases[lease.alloc_id] = marked
 
     def detach(self, alloc_ids: Iterable[str]) -> None:
         """Remove all that was made for allocations whose tasks have ended. Raises: NetworkProblem, OSError."""
@@ -318,7 +340,10 @@ class Networks:
             known = [each for each in dict.fromkeys(alloc_ids) if each in self._leases]
             if not known:
                 return
-            links.disconnect(self.bridge, known)
+            for alloc_id in known:
+                self._attached.pop(alloc_id, None)
+                self._port_addresses.pop(alloc_id, None)
+            links.disconnect(self.bridge, [self._leases[alloc_id] for alloc_id in known])
             ended = {each: self._leases.pop(each) for each in known}
             try:
                 if self._leases:
@@ -353,15 +378,13 @@ class Networks:
             return
         if problem := self._conflict():
             raise NetworkProblem(problem)
-        kept = [each for each in self._leases if has_link(port_name(each))]
-        plugs = [line for alloc_id in kept for line in plug(self.bridge, alloc_id)]
-        programs.ip([*bridge_links(self.bridge, str(self._directory)), *plugs])
-        settings = Path("/proc/sys/net/ipv4")
-        _switch_on(settings / "ip_forward")
-        # the node reaches mapped ports at 127.0.0.1, too
-        _switch_on(settings / "conf" / self.bridge.name / "route_localnet")
-        if self.bridge.subnet_ipv6:
-            _forward_ipv6(self.bridge)
+        programs.ip(bridge_links(self.bridge, str(self._directory)))
+        self._try(lambda: networkd.release_new_bridge(self.bridge))
+        kept = [lease.port for lease in self._leases.values() if has_link(lease.port)]
+        plugs = [line for port in kept for line in plug(self.bridge, port)]
+        programs.ip([*bridge_settings(self.bridge), *plugs])
+        for sysctl in wanted_sysctls(self.bridge):
+            kernel.switch_on(sysctl, self.bridge)
         programs.change_filter_rules(self.bridge, forwarding)
 
     def _clear(self) -> None:
@@ -388,6 +411,7 @@ class Networks:
         allocation that is gone, all are replaced."""
         try:
             if script:
+                self._rules = ""
                 programs.nft(script)
             self._shown = set(self._leases)
         except NetworkProblem:
@@ -406,29 +430,78 @@ class Networks:
         self.repair()
 
     def repair(self) -> None:
-        """Put back the bridge and the rules if another program has removed them."""
-        if not self.problem:
-            self._try(self._repair)
-
-    def _repair(self) -> None:
+        """Put back what other programs have removed, and note what stays wrong."""
+        if self.problem:
+            return
         with self._lock:
-            if not self._leases:
-                return
-            self._try(lambda: self._isolate(self._leases.values()))
-            self._make_bridge()
-            self._try(lambda: programs.ip(bridge_settings(self.bridge)))
-            programs.change_filter_rules(self.bridge, forwarding)
-            if not self._rules or programs.rules(self.bridge) != self._rules:
-                if self._rules:
-                    log.warning(
-                        "another program has changed the rules of %s; restoring them", self.bridge.table
-                    )
-                self._replace()
-                self._rules = programs.rules(self.bridge)
+            errors = self._repair() if self._leases else {}
             self._dns_blocker = None
+            port_addresses = set[str]().union(*self._port_addresses.values())
+        for drift, error in errors.items():
+            if self._recurrences.is_new(drift):
+                subject = f"network of allocation {drift.alloc_id}" if drift.alloc_id else "bridge network"
+                log.warning("%s: %s; %s", subject, drift.what, error or "repaired")
+        problems = self._recurrences.problems(errors)
+        blockage = problems.pop("", "")
         # some builds of nft have no JSON
-        with suppress(NetworkProblem):
-            self.blockage = why_blocked()
+        with suppress(NetworkProblem, OSError):
+            if self._leases and not blockage:
+                blockage = why_blocked(port_addresses)
+        self.blockage = blockage
+        self.cut_off = problems
+
+    def _repair(self) -> dict[Drift, str]:
+        """Returns each difference with the error of its repair, or ""."""
+        errors: dict[Drift, str] = {}
+
+        def attempt(what: str, restore: Callable[[], bool | None]) -> None:
+            """`restore` says whether anything was missing."""
+            try:
+                if restore():
+                    errors[Drift(what)] = ""
+            except (NetworkProblem, OSError) as error:
+                errors[Drift(what)] = str(error)
+
+        bridge = self.bridge
+        # first, so that no member of a segment is connected without its rules
+        attempt(f"the nftables rules of {bridge.name} are missing or changed", self._restore_rules)
+        attempt(f"the bridge {bridge.name} is missing", self._restore_bridge)
+        if has_link(bridge.name):
+            devices = [bridge.name, *(lease.port for lease in self._leases.values())]
+            self._try(lambda: networkd.release(bridge, networkd.managed(devices)))
+            attempt(
+                f"the interfaces of {bridge.name} cannot be read",
+                lambda: errors.update(repair_links(bridge, self._leases, self._attached)),
+            )
+        attempt(
+            f"the iptables rules that accept the packets of {bridge.name} are missing",
+            lambda: programs.change_filter_rules(bridge, forwarding),
+        )
+        return errors
+
+    def _restore_bridge(self) -> bool:
+        was_missing = not has_link(self.bridge.name)
+        self._make_bridge()
+        return was_missing
+
+    def _restore_rules(self) -> bool:
+        """After a change of our own, all rules are written again, and what nft then lists is expected."""
+        tables = [f"{family} {self.bridge.table}" for family in self.bridge.families]
+        tables += segment_tables(self.bridge, self._leases.values())
+        expected = self._rules
+        if expected and programs.rules(tables) == expected:
+            return False
+        try:
+            self._isolate(self._leases.values())
+        finally:
+            self._replace()
+        self._rules = programs.rules(tables)
+        if expected:
+            mapped = (mapping for lease in self._leases.values() for mapping in lease.mappings)
+            programs.forget_flows(
+                self.bridge, (mapping.port for mapping in mapped if "udp" in mapping.protocols)
+            )
+        return bool(expected)
 
     def _try(self, work: Callable[[], None]) -> None:
         try:
@@ -438,39 +511,18 @@ class Networks:
 
     async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair for ever. Other programs flush rules, for example when a firewall is loaded again."""
-        reported = "", ""
+        reported: tuple[str, str, dict[str, str]] = "", "", {}
         while True:
-            if (self.blockage, self._overlap) != reported:
-                reported = self.blockage, self._overlap
+            if (self.blockage, self._overlap, self.cut_off) != reported:
+                reported = self.blockage, self._overlap, self.cut_off
                 on_change()
             await asyncio.sleep(_REPAIR_S)
-            if self._leases:
-                self._overlap = ""
+            if not self.problem:
                 await asyncio.to_thread(self.repair)
-            elif not self.problem:
-                self.blockage = ""
-                self._overlap = await asyncio.to_thread(self._conflict)
+                self._overlap = "" if self._leases else await asyncio.to_thread(self._conflict)
 
     def close(self) -> None:
         """Let another agent have the bridge. The networks stay. Idempotent."""
         if self._claim is not None:
             self._claim.close()
             self._claim = None
-
-
-def _forward_ipv6(bridge: Bridge) -> None:
-    """A router ignores router advertisements by default, so the machine would lose the route that it has from them."""
-    settings = Path("/proc/sys/net/ipv6/conf")
-    if (settings / "all/forwarding").read_text().strip() != "0":
-        return
-    for _, name in socket.if_nameindex():
-        accepts = settings / name / "accept_ra"
-        # a container must not become the machine's router
-        if name != bridge.name and not name.startswith(CONTAINER_BRIDGES) and text_of(accepts).strip() == "1":
-            accepts.write_text("2")
-    (settings / "all/forwarding").write_text("1")
-
-
-def _switch_on(setting: Path) -> None:
-    if setting.read_text().strip() == "0":
-        setting.write_text("1")

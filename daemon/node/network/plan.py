@@ -9,10 +9,12 @@ Source: ip-link(8).
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import ipaddress
 import zlib
 from collections.abc import Collection, Iterable, Iterator
+from typing import TypeVar
 
 import msgspec
 
@@ -23,6 +25,11 @@ from daemon.model.resources import AllocatedPort
 
 #: the interface of an allocation inside its own network.
 INSIDE = "eth0"
+#: begins the name of its interface on the node. Network managers claim `e*`, and leave `veth*` alone.
+PORT_PREFIX = "vethx"
+#: the names that agents before 0.6 have given. A running allocation keeps its name.
+LEGACY_PORT_PREFIX = "enc"
+LEGACY_PORT_PATTERN = LEGACY_PORT_PREFIX + 12 * "[0-9a-f]"
 #: most characters of a bridge's mark; the kernel keeps 255 bytes.
 MARK_MAX = 250
 #: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
@@ -32,6 +39,7 @@ PROTOCOLS = ("tcp", "udp")
 #: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
 LOCALHOST = ("127.0.0.1", "127.0.1.1")
 _DEFAULT = ClientSettings()
+_Subnet = TypeVar("_Subnet", ipaddress.IPv4Network, ipaddress.IPv6Network)
 
 
 class Bridge(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,6 +110,35 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True):
     internal: tuple[str, ...] = ()
 
 
+class TaskSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """What the tasks of an allocation do with its network themselves."""
+
+    #: one may change its interfaces and routes.
+    has_net_admin: bool = False
+    #: the names of those that they set.
+    sysctls: frozenset[str] = frozenset()
+
+    @classmethod
+    def of(cls, group: TaskGroup) -> TaskSettings:
+        configs = [task.config for task in group.tasks]
+        added = {name for config in configs for name in _names(config.get("cap_add"))}
+        capabilities = {name.lower().removeprefix("cap_") for name in added}
+        is_privileged = any(config.get("privileged") in (True, "true") for config in configs)
+        return cls(
+            has_net_admin=is_privileged or not capabilities.isdisjoint(("net_admin", "all")),
+            sysctls=frozenset(name for config in configs for name in _names(config.get("sysctl"))),
+        )
+
+
+def _names(value: object) -> Iterator[str]:
+    """The items of a list or the keys of a map in a task's `config`, where a block is a list of maps."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list | tuple):
+        for item in value:
+            yield from _names(item)
+
+
 class Lease(msgspec.Struct, frozen=True, kw_only=True):
     """What one allocation was given."""
 
@@ -113,6 +150,14 @@ class Lease(msgspec.Struct, frozen=True, kw_only=True):
     #: the network was complete once. Before that, no task has used it.
     is_complete: bool = False
     membership: Membership = Membership()
+    #: identifies its namespace if another program deletes that one's name; 0: not known.
+    namespace_inode: int = 0
+    has_legacy_port: bool = False
+
+    @property
+    def port(self) -> str:
+        """The name of its interface on the node."""
+        return legacy_port_name(self.alloc_id) if self.has_legacy_port else port_name(self.alloc_id)
 
 
 def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mapping, ...]:
@@ -167,34 +212,40 @@ def conflict(bridge: Bridge, routes: str) -> str:
 
     `routes`: the text of /proc/net/route.
     """
-    for device, route in _routes(routes):
-        if device != bridge.name and route.prefixlen >= _SPECIFIC and route.overlaps(bridge.network):
+    return _overlap(bridge, bridge.network, routes_ipv4(routes))
+
+
+def conflict_ipv6(bridge: Bridge, routes: str) -> str:
+    """Like `conflict`, for its range of IPv6. `routes`: the text of /proc/net/ipv6_route."""
+    return _overlap(bridge, ipaddress.IPv6Network(bridge.subnet_ipv6), routes_ipv6(routes))
+
+
+def _overlap(bridge: Bridge, subnet: _Subnet, routes: Iterable[tuple[str, _Subnet]]) -> str:
+    for device, route in routes:
+        if device != bridge.name and route.prefixlen >= _SPECIFIC and route.overlaps(subnet):
             return f"{route} of {device}"
     return ""
 
 
 def uplinks(routes: str) -> set[str]:
     """The interfaces of the default routes. `routes`: the text of /proc/net/route."""
-    return {device for device, route in _routes(routes) if route.prefixlen < _SPECIFIC}
+    return {device for device, route in routes_ipv4(routes) if route.prefixlen < _SPECIFIC}
 
 
-def _routes(routes: str) -> Iterator[tuple[str, ipaddress.IPv4Network]]:
+def routes_ipv4(routes: str) -> Iterator[tuple[str, ipaddress.IPv4Network]]:
+    """The interface and the destination of each route in the text of /proc/net/route."""
     for line in routes.splitlines()[1:]:
         device, target, _, _, _, _, _, mask, *_ = line.split()
         yield device, ipaddress.IPv4Network((_address(target), str(_address(mask))))
 
 
-def conflict_ipv6(bridge: Bridge, routes: str) -> str:
-    """Like `conflict`, for its range of IPv6. `routes`: the text of /proc/net/ipv6_route."""
+def routes_ipv6(routes: str) -> Iterator[tuple[str, ipaddress.IPv6Network]]:
+    """The interface and the destination of each route in the text of /proc/net/ipv6_route."""
     for target, length, *_, device in map(str.split, routes.splitlines()):
-        route = ipaddress.IPv6Network((int(target, 16), int(length, 16)))
-        if (
-            device != bridge.name
-            and route.prefixlen >= _SPECIFIC
-            and route.overlaps(ipaddress.IPv6Network(bridge.subnet_ipv6))
-        ):
-            return f"{route} of {device}"
-    return ""
+        destination = ipaddress.IPv6Network((int(target, 16), int(length, 16)))
+        # the kernel lists its refusal of all other packets as a default route
+        if destination.prefixlen or device != "lo":
+            yield device, destination
 
 
 def _address(word: str) -> ipaddress.IPv4Address:
@@ -203,7 +254,17 @@ def _address(word: str) -> ipaddress.IPv4Address:
 
 def port_name(alloc_id: str) -> str:
     """The name of the allocation's interface on the node; the kernel allows 15 characters."""
-    return f"enc{hashlib.sha256(alloc_id.encode()).hexdigest()[:12]}"
+    digest = hashlib.sha256(alloc_id.encode()).digest()
+    return PORT_PREFIX + base64.b32encode(digest).decode().lower()[:10]
+
+
+def legacy_port_name(alloc_id: str) -> str:
+    return LEGACY_PORT_PREFIX + hashlib.sha256(alloc_id.encode()).hexdigest()[:12]
+
+
+def port_names(alloc_id: str) -> tuple[str, str]:
+    """The names that the allocation's interface may have."""
+    return port_name(alloc_id), legacy_port_name(alloc_id)
 
 
 def mac_of(address: str) -> str:
@@ -229,24 +290,25 @@ def bridge_links(bridge: Bridge, owner: str) -> list[str]:
     return [
         f"link add name {bridge.name} address {mac} type bridge",
         f'link set dev {bridge.name} alias "{mark_of(owner)}"',
-        *bridge_settings(bridge),
     ]
 
 
 def bridge_settings(bridge: Bridge) -> list[str]:
-    """Lines for `ip -batch` that can be repeated, because a network manager may have undone them."""
-    return [
-        *_addresses(bridge, bridge.gateway, bridge.name),
-        # the node asks for its neighbours from a link-local address, and its automatic one needs seconds
-        *([f"address replace fe80::1/64 dev {bridge.name} nodad"] if bridge.subnet_ipv6 else []),
-        f"link set dev {bridge.name} up",
-    ]
+    """Lines for `ip -batch` that configure a new bridge."""
+    addresses = [add_address(address, bridge.name) for address in bridge_addresses(bridge)]
+    return [*addresses, f"link set dev {bridge.name} up"]
 
 
-def cable(bridge: Bridge, alloc_id: str, mtu: int) -> str:
+def bridge_addresses(bridge: Bridge) -> list[str]:
+    addresses = addresses_of(bridge, bridge.gateway)
+    # the node asks for its neighbours from a link-local address, and its automatic one needs seconds
+    return [*addresses, "fe80::1/64"] if bridge.subnet_ipv6 else addresses
+
+
+def cable(lease: Lease, mtu: int) -> str:
     """The line for `ip -batch` that makes a pair of interfaces, with one end in the allocation's namespace."""
-    peer = f"name {INSIDE} mtu {mtu} netns {namespace_name(bridge, alloc_id)}"
-    return f"link add name {port_name(alloc_id)} mtu {mtu} type veth peer {peer}"
+    peer = f"name {INSIDE} mtu {mtu} netns {namespace_name(lease.bridge, lease.alloc_id)}"
+    return f"link add name {lease.port} mtu {mtu} type veth peer {peer}"
 
 
 def quiet(device: str) -> str:
@@ -254,9 +316,8 @@ def quiet(device: str) -> str:
     return f"link set dev {device} addrgenmode none"
 
 
-def plug(bridge: Bridge, alloc_id: str) -> list[str]:
+def plug(bridge: Bridge, port: str) -> list[str]:
     """Lines for `ip -batch` that put the allocation's interface into the bridge."""
-    port = port_name(alloc_id)
     hairpin = "on" if bridge.hairpin else "off"
     return [
         f"link set dev {port} master {bridge.name} up",
@@ -280,17 +341,28 @@ def inside_links(bridge: Bridge, address: str) -> list[str]:
     """Lines for `ip -batch` inside the allocation's namespace."""
     return [
         "link set dev lo up",
-        *_addresses(bridge, address, INSIDE),
+        *(add_address(own, INSIDE) for own in addresses_of(bridge, address)),
         f"link set dev {INSIDE} address {mac_of(address)} up",
-        f"route add default via {bridge.gateway}",
-        *([f"route add ::/0 via {bridge.ipv6_of(bridge.gateway)}"] if bridge.subnet_ipv6 else []),
+        *default_routes(bridge).values(),
     ]
 
 
-def _addresses(bridge: Bridge, address: str, device: str) -> list[str]:
-    lines = [f"address replace {address}/{bridge.network.prefixlen} dev {device}"]
+def default_routes(bridge: Bridge) -> dict[str, str]:
+    """The destinations, each with the line for `ip -batch` that adds its route inside a namespace."""
+    gateways = {"0.0.0.0/0": bridge.gateway, "::/0": bridge.ipv6_of(bridge.gateway)}
+    return {to: f"route add {to} via {gateway}" for to, gateway in gateways.items() if gateway}
+
+
+def addresses_of(bridge: Bridge, address: str) -> list[str]:
+    """One of its IPv4 addresses and the IPv6 address that goes with it, with the lengths of their prefixes."""
+    addresses = [f"{address}/{bridge.network.prefixlen}"]
     if bridge.subnet_ipv6:
-        # nodad: nobody else has this address, and the kernel would look for a second before it uses it
-        length = ipaddress.IPv6Network(bridge.subnet_ipv6).prefixlen
-        lines.append(f"address replace {bridge.ipv6_of(address)}/{length} dev {device} nodad")
-    return lines
+        addresses.append(f"{bridge.ipv6_of(address)}/{ipaddress.IPv6Network(bridge.subnet_ipv6).prefixlen}")
+    return addresses
+
+
+def add_address(address: str, device: str) -> str:
+    """The line for `ip -batch`. It can be repeated."""
+    # nodad: nobody else has this address, and the kernel would look for a second before it uses it
+    options = " nodad" if ":" in address else ""
+    return f"address replace {address} dev {device}{options}"

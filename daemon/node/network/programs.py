@@ -14,7 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
-from daemon.node.network.plan import Bridge, bridge_links
+from daemon.node.network.plan import Bridge, bridge_links, bridge_settings
 from daemon.node.network.rules import ruleset
 
 _TIMEOUT_S = 20.0
@@ -69,22 +69,20 @@ def nft(script: str) -> None:
     run("nft", "-f", "-", text=script)
 
 
-def rules(bridge: Bridge) -> str:
-    """The bridge's rules as nft lists them, without the mapped ports; "" when there are none.
+def rules(tables: Iterable[str]) -> str:
+    """These tables as nft lists them; "" when one is missing.
 
-    The handles show if a saved table, with the ports of its time, has taken their place.
+    The handles show if a saved table has taken the place of one.
     """
     try:
-        return "".join(
-            run("nft", "--terse", "--handle", "list", "table", each, bridge.table) for each in bridge.families
-        )
+        return run("nft", "--handle", "-f", "-", text="".join(f"list table {table}\n" for table in tables))
     except NetworkProblem:
         return ""
 
 
 def links(*words: str) -> list[dict[str, Any]]:
     """The interfaces that `ip link show` lists for these words. Raises: NetworkProblem."""
-    return list(json.loads(run("ip", "-json", "link", "show", *words) or "[]"))
+    return list(json.loads(run("ip", "-json", "-details", "link", "show", *words) or "[]"))
 
 
 def forget_flows(bridge: Bridge, ports: Iterable[int]) -> None:
@@ -120,11 +118,17 @@ def filter_rules(family: str = "ip") -> str:
         return ""  # the kernel has no iptables, and so no such rules
 
 
-def change_filter_rules(bridge: Bridge, change: Callable[[Bridge, str], str]) -> None:
-    """Apply what `change` makes of the listed rules, a script for `iptables-restore`. Raises: NetworkProblem."""
+def change_filter_rules(bridge: Bridge, change: Callable[[Bridge, str], str]) -> bool:
+    """Apply what `change` makes of the listed rules, a script for `iptables-restore`. Raises: NetworkProblem.
+
+    Returns whether there was anything to change.
+    """
+    has_changed = False
     for family in bridge.families:
         if script := change(bridge, filter_rules(family)):
             run(f"{family}tables-restore", "-w", "--noflush", text=script)
+            has_changed = True
+    return has_changed
 
 
 def has_link(name: str) -> bool:
@@ -145,7 +149,8 @@ def why_unable(bridge: Bridge) -> str:
     for program, package in _NEEDED.items():
         if not shutil.which(program, path=_PATH):
             return f"the program {program} is not installed (Debian: {package})"
-    made = "\n".join([*bridge_links(bridge, "test"), "link add name enc0 type veth peer name enc1"])
+    pair = "link add name enc0 type veth peer name enc1"
+    made = "\n".join([*bridge_links(bridge, "test"), *bridge_settings(bridge), pair])
     script = 'printf "%s\\n" "$0" | ip -batch - && printf "%s\\n" "$1" | nft -f -'
     try:
         run("unshare", "--net", "sh", "-c", script, made, ruleset(bridge, ()))

@@ -27,7 +27,7 @@ def ruleset(bridge: Bridge, leases: Sequence[Lease], dns_port: int = 0) -> str:
     lines = [
         *(line for family in bridge.families for line in _table(bridge, family)),
         # the bridge may carry packets of the node's loopback interface; allocations must not send any to it
-        f"add chain {table} guard {{ type filter hook prerouting priority -300; }}",
+        f"add chain {table} guard {{ type filter hook prerouting priority -300; policy accept; }}",
         f'add rule {table} guard iifname "{name}" ip daddr {_LOOPBACK} drop',
         f'add rule {table} outgoing ip saddr {_LOOPBACK} oifname "{name}" masquerade',
     ]
@@ -49,9 +49,9 @@ def _table(bridge: Bridge, ip: str) -> list[str]:
         f"add table {table}",
         f"add map {table} everywhere {{ type {key}; }}",
         f"add map {table} at {{ type {address} . {key}; }}",
-        f"add chain {table} incoming {{ type nat hook prerouting priority -100; }}",
-        f"add chain {table} local {{ type nat hook output priority -100; }}",
-        f"add chain {table} outgoing {{ type nat hook postrouting priority 100; }}",
+        f"add chain {table} incoming {{ type nat hook prerouting priority -100; policy accept; }}",
+        f"add chain {table} local {{ type nat hook output priority -100; policy accept; }}",
+        f"add chain {table} outgoing {{ type nat hook postrouting priority 100; policy accept; }}",
         f"flush table {table}",
         *(here % (chain, f"{ip} daddr . ", "at") for chain in ("incoming", "local")),
         *(

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 
-from daemon.node.network.plan import Bridge, Lease, mac_of, port_name
+from daemon.node.network.plan import LEGACY_PORT_PREFIX, PORT_PREFIX, Bridge, Lease, mac_of
 
 #: one bit of the packet mark. The kernel clears the mark of a packet that leaves an allocation.
 _BIT = "0x40"
@@ -26,7 +26,7 @@ def segment_rules(bridge: Bridge, leases: Iterable[Lease]) -> str:
     internal = [each for each in members if closed.issuperset(each.membership.segments)]
     lines = []
     for family, chains in (("bridge", _bridged), ("inet", _routed)):
-        table = f"{family} {bridge.name}-segments"
+        table = _table(bridge, family)
         lines += [f"add table {table}", f"delete table {table}"]
         for hook, priority, rules in chains(bridge, members, internal) if members else ():
             lines.append(f"add table {table}")
@@ -36,13 +36,23 @@ def segment_rules(bridge: Bridge, leases: Iterable[Lease]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def segment_tables(bridge: Bridge, leases: Iterable[Lease]) -> list[str]:
+    """The tables that these allocations need, each with its family."""
+    has_members = any(lease.membership.segments for lease in leases)
+    return [_table(bridge, family) for family in ("bridge", "inet")] if has_members else []
+
+
+def _table(bridge: Bridge, family: str) -> str:
+    return f"{family} {bridge.name}-segments"
+
+
 def _bridged(bridge: Bridge, members: list[Lease], internal: list[Lease]) -> list[tuple[str, int, list[str]]]:
     def forged(field: str, values: list[str]) -> str:
-        pairs = (f'"{port_name(each.alloc_id)}" . {at}' for each, at in zip(members, values, strict=True))
+        pairs = (f'"{each.port}" . {at}' for each, at in zip(members, values, strict=True))
         return f"iifname . {field} != {_set(pairs)} drop"
 
     # the other rules and the name server know a member by its address
-    guard = ['iifname != "enc*" accept']
+    guard = [f'iifname != "{PORT_PREFIX}*" iifname != "{LEGACY_PORT_PREFIX}*" accept']
     own = {f"{ip} saddr": _addresses(bridge, ip, members) for ip in bridge.families}
     guard += [f"iifname {_ports(internal)} {forged('ip saddr', own['ip saddr'])}"]
     if bridge.subnet_ipv6:
@@ -84,7 +94,7 @@ def _addresses(bridge: Bridge, ip: str, leases: list[Lease]) -> list[str]:
 
 
 def _ports(leases: list[Lease]) -> str:
-    return _set(f'"{port_name(each.alloc_id)}"' for each in leases)
+    return _set(f'"{each.port}"' for each in leases)
 
 
 def _set(items: Iterable[str]) -> str:

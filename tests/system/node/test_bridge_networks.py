@@ -546,3 +546,12 @@ async def test_the_rule_of_the_manual_closes_the_addresses_of_allocations_to_oth
         assert ask("172.26.64.2", 8080, timeout_s=0.5, at=machine) == "TimeoutError"
         assert ask(HERE, 20001, at=machine) == ask("172.26.64.2", 8080) == "hello"
     run("nft", "flush", "ruleset")
+
+
+@pytest.mark.docker
+async def test_a_container_without_root_listens_on_a_low_port_and_pings(data_dir, docker_engine):
+    text = "httpd -p 80 && cat /proc/sys/net/ipv4/ping_group_range; echo end; exec sleep 60"
+    task = replace(script("t", text, driver="docker"), user="65534")
+    async with node(data_dir, extra=isolated()[:1], **containers(docker_engine)) as (server, _):
+        alloc = server.place(bridged(task))
+        assert (await wait_for_output(data_dir, alloc, "t")).split() == ["0", "2147483647", "end"]

@@ -344,8 +344,8 @@ def test_a_repair_brings_the_bridge_up_and_says_what_still_blocks_it(tmp_path):
     attach(made, A, PORTS)
     assert not blockage_after("ip", "link", "set", "encamp", "down")
     assert "encamp:" in run("ip", "link", "show", "up")
-    assert "forwarding is off" in blockage_after("sysctl", "net.ipv4.ip_forward=0")
-    assert not blockage_after("sysctl", "net.ipv4.ip_forward=1")
+    assert not blockage_after("sysctl", "net.ipv4.ip_forward=0")
+    assert run("sysctl", "-n", "net.ipv4.ip_forward") == "1\n"
     assert not blockage_after("iptables", "-P", "FORWARD", "DROP")
     chain = (
         "add table inet own; add chain inet own wall { type filter hook forward priority 0; policy drop; }"

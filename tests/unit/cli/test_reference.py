@@ -20,6 +20,8 @@ from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.node import (
     BRIDGE_BLOCKED,
+    CUT_OFF,
+    CUT_OFF_CAUSE,
     DISK_PROBLEM,
     LOST_ADDRESSES,
     MESH_FAILING,
@@ -118,6 +120,8 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
         for each in (
             version_attribute("default"),
             BRIDGE_BLOCKED,
+            CUT_OFF,
+            CUT_OFF_CAUSE,
             DISK_PROBLEM,
             LOST_ADDRESSES,
             MOVED_ADDRESSES,

@@ -174,6 +174,19 @@ async def test_mapped_ports_on_a_node_that_forwards_nothing(kit, mode, expected)
     assert ("IP forwarding is off" in (await kit.why("web")).headline) == (expected == "degraded")
 
 
+async def test_an_allocation_whose_network_cannot_be_repaired_is_not_available(kit):
+    node, job = await kit.node(), make_job(count=2)
+    await deployed(kit, node, job)
+    cut_off = {
+        "unique.network.cut-off": kit.live("web")[0].id,
+        "unique.network.cut-off-cause": "its interface is missing",
+    }
+    node = replace(node, attributes=node.attributes | cut_off)
+    await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
+    assert await health(kit) == "degraded"
+    assert "its interface is missing" in str((await kit.why("web")).groups)
+
+
 async def test_a_paused_container_is_not_available(kit):
     node, job = await kit.node(), make_job(count=2)
     await deployed(kit, node, job)

@@ -85,6 +85,8 @@ def _of_node(node: Node, now_ns: int) -> Iterator[Alert]:
     checks = {}
     if node.disk_problem:
         checks["disk"] = "Disks"
+    if node.network_problem:
+        checks["network"] = "Networks"
     if node.quarantined:
         checks["quarantine"] = "Nodes"
     if any(driver.detected and not driver.healthy for driver in node.drivers.values()):
