@@ -216,6 +216,15 @@ class Exchange:
             self.headers = parameters.index_headers(answer, is_read=not operation.is_write)
         return answer
 
+    def query_meta(self) -> dict[str, Any]:
+        """The index headers of the last `ask`, for the routes on which Nomad repeats them in the body."""
+        return {
+            "Index": int(self.headers.get("X-Nomad-Index", 0)),
+            "KnownLeader": self.headers.get("X-Nomad-KnownLeader", "true") == "true",
+            "LastContact": int(self.headers.get("X-Nomad-LastContact", 0)) * NS_PER_S // 1000,
+            "NextToken": self.headers.get("X-Nomad-NextToken", ""),
+        }
+
     async def look_up(self, operation: Operation[Any, A], /, **fields: Any) -> A:
         """Read something else that the answer needs: at once, unpaged, and without changing the headers."""
         plain = {"min_query_index": 0, "per_page": 0, "next_token": "", "prefix": ""}

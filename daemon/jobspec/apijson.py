@@ -124,6 +124,9 @@ class _Translator:
         body = Body(value.range)
         for written, inner in value.data.items():
             key, place = lower.get(written.lower(), written), value.keys[written]
+            if written != key and key in value.data:
+                # a link has both `URL` and `Url`, as Nomad's clients and servers spell it
+                continue
             member, where = fields.get(key), (definition.name, key)
             if (
                 member == ""

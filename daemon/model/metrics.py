@@ -53,3 +53,5 @@ class AllocMetric(Wire, frozen=True, kw_only=True):
     nearest_miss: NearestMiss | None = None
     #: single changes that would allow a placement, in plain words.
     suggestions: tuple[str, ...] = ()
+    #: the pool of the job; only in lists of evaluations that a server sends, and never stored.
+    node_pool: str = ""

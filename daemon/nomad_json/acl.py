@@ -22,8 +22,11 @@ _LISTS_OF_RULES = {"namespace": "Namespaces", "host_volume": "HostVolumes", "nod
 
 def _add_hash(value: Any, found: dict[str, Any]) -> None:
     """Clients compare it to notice changes, so it identifies the version of an object, in lists too."""
-    version = (value.name, value.create_index, value.modify_index)
-    found["Hash"] = base64.b64encode(hashlib.sha256(msgspec.msgpack.encode(version)).digest()).decode()
+    found["Hash"] = _hash(value.name, value.create_index, value.modify_index)
+
+
+def _hash(*version: str | int) -> str:
+    return base64.b64encode(hashlib.sha256(msgspec.msgpack.encode(version)).digest()).decode()
 
 
 def _finish_token(token: TokenStub, found: dict[str, Any]) -> None:
@@ -31,14 +34,23 @@ def _finish_token(token: TokenStub, found: dict[str, Any]) -> None:
     if token.roles and not token.policies:
         found["Policies"] = []
     if isinstance(token, Token):
-        ttl_s = round((token.expiration_time_ns - token.create_time_ns) / NS_PER_S)
-        found["ExpirationTTL"] = format_duration(ttl_s * NS_PER_S) if token.expiration_time_ns else ""
+        found["ExpirationTTL"] = ttl_text(token)
 
 
-def rules_json(rules: Iterable[Rule]) -> dict[str, Any]:
+def ttl_text(token: TokenStub) -> str:
+    """For how long a token was made; "" if it does not expire."""
+    ttl_s = round((token.expiration_time_ns - token.create_time_ns) / NS_PER_S)
+    return format_duration(ttl_s * NS_PER_S) if token.expiration_time_ns else ""
+
+
+def _finish_rule(rule: BindingRule, found: dict[str, Any]) -> None:
+    found["Hash"] = _hash(rule.id, rule.create_index, rule.modify_index)
+
+
+def rules_json(rules: Iterable[Rule], text: str) -> dict[str, Any]:
     """The rules of a policy as an object. A shorthand such as `policy = "read"` is spelled out as capabilities."""
     named: dict[str, dict[str, dict[str, Any]]] = {key: {} for key in _LISTS_OF_RULES.values()}
-    found: dict[str, Any] = {}
+    found: dict[str, Any] = {"Raw": text, "Sentinel": None, "ExtraKeysHCL": None}
     for rule in rules:
         if not KINDS[rule.kind].is_named:
             level = next((word for word in rule.words if word in ("deny", *KINDS[rule.kind].shorthands)), "")
@@ -48,7 +60,7 @@ def rules_json(rules: Iterable[Rule]) -> dict[str, Any]:
             }
             continue
         of_kind = named[_LISTS_OF_RULES.get(rule.kind, "Namespaces")]
-        entry = of_kind.setdefault(rule.name, {"Name": rule.name, "Capabilities": []})
+        entry = of_kind.setdefault(rule.name, {"Name": rule.name, "Policy": "", "Capabilities": []})
         if rule.kind == "variables":
             paths = entry.setdefault("Variables", {"Paths": []})["Paths"]
             paths.append({"PathSpec": rule.path, "Capabilities": list(rule.words)})
@@ -73,4 +85,4 @@ shape(
     durations=("expiration_leeway_ns", "not_before_leeway_ns", "clock_skew_leeway_ns"),
     constants={"OIDCClientAssertion": None},
 )
-shape(BindingRule, times=_TIMES, ignored=("Hash",))
+shape(BindingRule, times=_TIMES, ignored=("Hash",), finish=_finish_rule)

@@ -9,8 +9,8 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.metrics import NO_CLASS, AllocMetric
-from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Resources
-from daemon.model.tasks import TaskEvent, TaskState
+from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Network, Resources
+from daemon.model.tasks import TaskState
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import to_nomad
 
@@ -56,8 +56,14 @@ def alloc_json(alloc: Allocation, job: Job | None) -> dict[str, Any]:
     group = job.group(alloc.task_group) if job is not None else None
     lifecycles = {task.name: to_nomad(task.lifecycle) for task in group.tasks} if group is not None else None
     networks = given["Shared"]["Networks"]
+    asked = group.networks[0] if group is not None and group.networks else Network()
+    host_networks = {port.label: port.host_network for port in (*asked.reserved_ports, *asked.dynamic_ports)}
     for network in networks or ():
-        network["Mode"] = group.networks[0].mode if group is not None and group.networks else ""
+        network["Mode"] = asked.mode if group is not None and group.networks else ""
+        network["DNS"] = to_nomad(asked.dns)
+        for port in (*(network["ReservedPorts"] or ()), *(network["DynamicPorts"] or ())):
+            port["HostNetwork"] = host_networks.get(port["Label"], "")
+    metrics = found["Metrics"] or to_nomad(AllocMetric())
     total = _resources(
         sum(each.cpu_shares for each in tasks.values()),
         sum(each.memory_mb for each in tasks.values()),
@@ -67,7 +73,7 @@ def alloc_json(alloc: Allocation, job: Job | None) -> dict[str, Any]:
         "Job": to_nomad(job),
         "JobType": job.type if job is not None else alloc.job_type,
         "AllocatedResources": given | {"TaskLifecycles": lifecycles},
-        "Metrics": found["Metrics"] or to_nomad(AllocMetric()),
+        "Metrics": metrics | {"NodePool": job.node_pool if job is not None else ""},
         "NetworkStatus": found["NetworkStatus"] or to_nomad(NetworkStatus()),
         "SigningKeyID": "",
         # older forms of the same figures, without which Nomad's command crashes
@@ -103,23 +109,26 @@ def _shared(shared: AllocatedShared, found: dict[str, Any]) -> None:
 
     def ports(*, static: bool) -> list[dict[str, Any]] | None:
         chosen = (each for each in shared.ports if each.static == static)
-        return [{"Label": each.label, "Value": each.value, "To": each.to} for each in chosen] or None
+        return [
+            {"Label": each.label, "Value": each.value, "To": each.to, "HostNetwork": ""} for each in chosen
+        ] or None
 
     found["Networks"] = None
     if shared.ports:
         address = shared.ports[0].host_ip
         found["Networks"] = [
-            {"IP": address, "ReservedPorts": ports(static=True), "DynamicPorts": ports(static=False)}
+            {
+                "IP": address,
+                "DNS": None,
+                "ReservedPorts": ports(static=True),
+                "DynamicPorts": ports(static=False),
+            }
         ]
 
 
 def _transition(transition: DesiredTransition, found: dict[str, Any]) -> None:
     if transition.by_user:
         found |= {key: bool(found[key]) for key in ("NoShutdownDelay", "Reschedule")}
-
-
-def _event(event: TaskEvent, found: dict[str, Any]) -> None:
-    found["DisplayMessage"] = event.display_message or event.message
 
 
 def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
@@ -139,9 +148,10 @@ shape(DesiredTransition, hidden=("by_user", "to_node", "batch_size"),
       finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
-shape(TaskEvent, never_null=("details",), finish=_event)
-shape(AllocMetric, constants={"Scores": None, "ResourcesExhausted": None}, finish=_metric)
-shape(Evaluation, times=("wait_until_ns",), omit_empty=True)
+shape(AllocMetric, never_null=("nodes_available",),
+      constants={"Scores": None, "ResourcesExhausted": None}, finish=_metric)
+shape(Evaluation, times=("wait_until_ns",), omit_empty=True,
+      constants={"NodeModifyIndex": 0, "PlanAnnotations": None})
 shape(Deployment, constants={"IsMultiregion": False})
 shape(GroupDeployment, times=("require_progress_by_ns",))
 # fmt: on

@@ -43,7 +43,7 @@ def volume_stub(found: CSIVolumeStatus) -> dict[str, Any]:
         "Namespace": volume.namespace,
         "Name": volume.name,
         "ExternalID": volume.external_id,
-        "Topologies": _topologies(volume.topologies),
+        "Topologies": _topologies(volume.topologies) or [],
         "AccessMode": claims[0].access_mode if claims else "",
         "AttachmentMode": _FILE_SYSTEM if claims else "",
         "CurrentReaders": sum(each.read_only for each in claims),
@@ -71,7 +71,7 @@ def volume_json(found: CSIVolumeStatus, allocs: Iterable[Allocation]) -> dict[st
     return volume_stub(found) | {
         "ProviderVersion": found.plugin.version,
         "RequestedTopologies": requested if any(requested.values()) else None,
-        "MountOptions": {"FSType": volume.fs_type, "MountFlags": None} if volume.fs_type else None,
+        "MountOptions": {"FSType": volume.fs_type, "MountFlags": None},
         "Secrets": None,
         "Parameters": volume.parameters,
         "Context": volume.context,
@@ -100,6 +100,10 @@ def plugin_json(plugin: CSIPlugin, allocs: Iterable[Allocation]) -> dict[str, An
     tasks = plugin.instances
     return plugin_stub(plugin) | {
         "Version": plugin.version,
+        "CreateTime": 0,
+        "ModifyTime": 0,
+        "ControllerJobs": {},
+        "NodeJobs": {},
         "Controllers": {
             one.node_id: info_json(one.info, controller=True) for one in tasks if one.info.is_controller
         },
@@ -108,18 +112,26 @@ def plugin_json(plugin: CSIPlugin, allocs: Iterable[Allocation]) -> dict[str, An
     }
 
 
+def _unused(features: str) -> dict[str, bool]:
+    """encamp uses none of these, whether or not the plugin has them."""
+    return {f"Supports{feature}": False for feature in features.split()}
+
+
 def info_json(info: CSIPluginInfo, *, controller: bool) -> dict[str, Any]:
     """One task of a plugin, as a controller or as a node plugin."""
     of_controller = {
         "SupportsCreateDelete": info.can_create,
         "SupportsAttachDetach": info.can_attach,
         "SupportsReadOnlyAttach": info.can_attach_read_only,
+        **_unused("Clone Condition CreateDeleteSnapshot Expand Get GetCapacity ListSnapshots ListVolumes"),
+        **_unused("ListVolumesAttachedNodes"),
     }
     of_node = {
         "ID": info.node_id,
         "MaxVolumes": info.max_volumes or 2**63 - 1,
         "AccessibleTopology": {"Segments": info.topology} if info.topology else None,
         "RequiresNodeStageVolume": info.can_stage,
+        **_unused("Condition Expand Stats"),
     }
     return {
         "PluginID": info.plugin_id,

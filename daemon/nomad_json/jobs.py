@@ -12,7 +12,7 @@ from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode
 from daemon.model.credentials import Identity
 from daemon.model.enums import JobType
-from daemon.model.job import Job, JobSource, Task, TaskGroup
+from daemon.model.job import Job, JobLink, JobSource, Task, TaskGroup
 from daemon.model.payload import unpack_payload
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
@@ -20,7 +20,7 @@ from daemon.model.scaling import ScalingEvent, ScalingPolicy
 from daemon.model.scaling_policy import HORIZONTAL, policy_id
 from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
-from daemon.model.template import Template
+from daemon.model.template import ChangeScript, Template
 from daemon.nomad_json.shapes import PLAIN, SHAPES, shape
 from daemon.nomad_json.write import to_nomad
 
@@ -121,13 +121,15 @@ shape(Task, finish=_task, constants=_nulls("Consul Schedule") | _texts("Kind"))
 shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
 shape(Service, constants=_nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")
-      | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
+      | {"EnableTagOverride": False, "Cluster": "default", "Namespace": "default", "OnUpdate": "require_healthy"})
 shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"FailuresBeforeWarning": 0},
       finish=lambda check, found: found.update(GRPCService=check.grpc_service or ""))
 shape(Template, constants={"VaultGrace": 0})
 shape(Identity, constants=_nulls("ExtraClaims") | _texts("ServiceName"))
 shape(PeriodicConfig, never_null=("specs",), constants={"SpecType": "cron"}, finish=_periodic)
-shape(ScalingPolicy, constants={"Type": "horizontal"})
+shape(ScalingPolicy, constants={"Type": "horizontal", "ID": "", "Namespace": "", "CreateIndex": 0, "ModifyIndex": 0})
+shape(ChangeScript, never_null=("args",))
+shape(JobLink, finish=lambda link, found: found.update(Url=link.url))
 shape(ScalingEvent, hidden=("data",), null_if_unset=("eval_id",), finish=_scaling_event)
 shape(JobSource, keys={"variables": "VariableFlags", "variables_text": "Variables"}, hidden=("written_counts",))
 for kind in (JobStub, WholeJobStub):

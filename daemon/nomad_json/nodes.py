@@ -63,10 +63,17 @@ def _resources(each: NodeResources, found: dict[str, Any]) -> None:
             "Mode": network.mode,
             "Device": network.device,
             "Speed": network.mbits,
-            "Addresses": [{"Alias": "default", "Address": network.ip}] if network.ip else None,
+            "MacAddress": "",
+            "Addresses": [_address(network.ip)] if network.ip else None,
         }
         for network in each.networks
     ] or None
+    found["Processors"] = {"Topology": None}
+
+
+def _address(ip: str) -> dict[str, str]:
+    family = "ipv6" if ":" in ip else "ipv4"
+    return {"Alias": "default", "Address": ip, "Family": family, "Gateway": "", "ReservedPorts": ""}
 
 
 def _reserved(each: NodeReserved, found: dict[str, Any]) -> None:
@@ -87,7 +94,7 @@ def _node(node: Node, found: dict[str, Any]) -> None:
     found["Reserved"] = _flat(node.reserved)
     for key, is_controller in (("CSIControllerPlugins", True), ("CSINodePlugins", False)):
         infos = (each for each in node.csi_plugins if (each.is_controller if is_controller else each.is_node))
-        found[key] = {each.plugin_id: info_json(each, controller=is_controller) for each in infos} or None
+        found[key] = {each.plugin_id: info_json(each, controller=is_controller) for each in infos}
     found["HostNetworks"] = {
         name: {"Name": name, "CIDR": "", "Interface": "", "ReservedPorts": _ranges(each.reserved_ports)}
         for name, each in resources.host_networks.items()
@@ -125,7 +132,11 @@ shape(
         "SecretID": "",
         "HTTPAddr": HTTP_ADDR,
         "TLSEnabled": False,
-        "Links": None,
+        "Links": {},
+        "GCVolumesOnNodeGC": False,
+        "IdentitySigningKeyID": "",
+        "LastAllocUpdateIndex": 0,
+        "LastMissedHeartbeatIndex": 0,
         "CgroupParent": "",
         "CSIControllerPlugins": None,
         "CSINodePlugins": None,
@@ -137,7 +148,7 @@ shape(NodeReserved, hidden=(*_FLAT, "cores", "ports"), finish=_reserved)
 shape(NodeNetwork, constants={"CIDR": "", "ReservedPorts": None, "DynamicPorts": None})
 shape(NodeDevice, finish=_attributes)
 shape(HostVolume, constants={"ID": ""})
-shape(DriverInfo, times=("update_time_ns",), **_no_null_times("UpdateTime"))
+shape(DriverInfo, never_null=("attributes",), times=("update_time_ns",), **_no_null_times("UpdateTime"))
 shape(NodeEvent, times=("timestamp_ns",), constants={"CreateIndex": 0})
 shape(NodeQuarantine, times=("since_ns",))
 shape(DrainStrategy, times=("started_at_ns", "force_deadline_ns"), **_no_null_times("ForceDeadline"))
@@ -163,8 +174,9 @@ def stub_json(node: Node, *, with_resources: bool, with_os: bool) -> dict[str, A
     return found
 
 
-def host_stats_json(stats: HostStatsResponse, disk_device: str) -> dict[str, Any]:
+def host_stats_json(stats: HostStatsResponse, disk_device: str, total_mhz: int) -> dict[str, Any]:
     """The usage of a machine. Its only disk is that of the allocations."""
+    core_mhz = total_mhz / max(1, len(stats.cores))
     usable = stats.disk_used_bytes + stats.disk_available_bytes
     disk = {
         "Device": disk_device,
@@ -188,6 +200,7 @@ def host_stats_json(stats: HostStatsResponse, disk_device: str) -> dict[str, Any
                 **to_nomad(core),
                 "Total": 100 - core.idle,
                 "TotalPercent": 100 - core.idle,
+                "TotalTicks": (100 - core.idle) / 100 * core_mhz,
             }
             for number, core in enumerate(stats.cores)
         ],

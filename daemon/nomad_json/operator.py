@@ -17,6 +17,8 @@ from plugins.durations import format_duration
 #: the index that is shown for settings that were never written. Nomad writes its defaults at its start, so clients
 #: take 0 and 1 for stale. No write has this index: it belongs to the entries with which a cluster begins.
 UNWRITTEN_INDEX = 2
+#: encamp's gossip is not Serf, and speaks none of its versions.
+SERF_VERSIONS = {f"{part}{bound}": 0 for part in ("Protocol", "Delegate") for bound in ("Min", "Max", "Cur")}
 
 
 def _indexes(config: SchedulerConfig | AutopilotConfig, found: dict[str, Any]) -> None:
@@ -58,6 +60,7 @@ def member_json(server: ServerHealth, region: str) -> dict[str, Any]:
         "Addr": host,
         "Port": int(port or 0),
         "Status": status if status in ("failed", "left") else "alive",
+        **SERF_VERSIONS,
         "Tags": tags | {"rpc_addr": host, "port": port or "0", "raft_vsn": "3", "vsn": "1"},
     }
 

@@ -17,12 +17,14 @@ from typing import Any
 _SUBJECTS = (
     "acl",
     "allocs",
+    "connect",
     "jobs",
     "nodes",
     "operator",
     "scopes",
     "search",
     "services",
+    "task_events",
     "tasks",
     "variables",
     "volumes",
@@ -45,7 +47,7 @@ class Shape:
     never_null: tuple[str, ...] = ()
     #: fields that are `null` when they are 0, "" or false.
     null_if_unset: tuple[str, ...] = ()
-    #: keys that are left out when their value is empty, 0 or false.
+    #: fields are left out when their value is empty, 0 or false.
     omit_empty: bool = False
     #: keys of Nomad for which encamp has no field, with their neutral values. Another value in a request is refused.
     constants: Mapping[str, Any] = field(default_factory=dict)

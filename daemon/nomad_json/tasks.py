@@ -15,7 +15,7 @@ shape(FileInfo, times=("mod_time_ns",))
 
 def usage_json(tasks: Mapping[str, TaskUsage]) -> dict[str, Any]:
     """The resource usage of an allocation, and that of each of its tasks."""
-    each = {name: _total([used]) | {"Pids": None} for name, used in tasks.items()}
+    each: dict[str, Any] = {name: _total([used]) | {"Pids": {}} for name, used in tasks.items()}
     return _total(tasks.values()) | {"Tasks": each}
 
 
@@ -36,6 +36,6 @@ def _total(tasks: Collection[TaskUsage]) -> dict[str, Any]:
     time_ns = max((each.timestamp_ns for each in tasks), default=0)
     devices = device_stats_json(tuple(device for each in tasks for device in each.devices), time_ns)
     return {
-        "ResourceUsage": {"MemoryStats": memory, "CpuStats": cpu, "DeviceStats": devices or None},
+        "ResourceUsage": {"MemoryStats": memory, "CpuStats": cpu, "DeviceStats": devices},
         "Timestamp": time_ns,
     }

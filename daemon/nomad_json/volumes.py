@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.api.volumes import ClaimStub
 from daemon.model.base import Wire
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, USUAL_CAPABILITIES, DynamicVolume
 from daemon.nomad_json.read import from_nomad, member
@@ -40,6 +41,9 @@ shape(
     ignored=(_CAPABILITIES, "Allocations", "CreateTime", "ModifyTime"),
     finish=_capabilities,
 )
+
+
+shape(ClaimStub, constants={"CreateIndex": 0, "ModifyIndex": 0})
 
 
 def wanted_volume(value: dict[str, Any], warnings: list[str], *, register: bool) -> DynamicVolume:

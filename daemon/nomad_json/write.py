@@ -75,8 +75,15 @@ def _writer(kind: type[msgspec.Struct]) -> Callable[[Any], dict[str, Any]]:
         msgspec.structs.astuple,
     )
 
+    # a constant replaces a field with the same key
+    order = ["" if key in constants else key for key in order]
+    nested = [key for key in nested if key not in constants]
+    # copying a dict is faster than growing one
+    template = dict.fromkeys(order) | dict(constants)
+
     def write(value: Any) -> dict[str, Any]:
-        found = dict(zip(order, values(value)))  # noqa: B905 - strict would take a tenth of the time
+        found = template.copy()
+        found.update(zip(order, values(value)))  # noqa: B905 - strict would take a tenth of the time
         found.pop("", None)
         for key in nested:
             each = found[key]
@@ -84,10 +91,10 @@ def _writer(kind: type[msgspec.Struct]) -> Callable[[Any], dict[str, Any]]:
                 found[key] = to_nomad(each) if each != () and each != {} else None
         for key, name, convert in special:
             found[key] = convert(getattr(value, name))
-        if constants:
-            found |= constants
         if finish is not None:
             finish(value, found)
-        return {key: each for key, each in found.items() if each} if omit_empty else found
+        if omit_empty:
+            return {key: each for key, each in found.items() if each or key in constants}
+        return found
 
     return write

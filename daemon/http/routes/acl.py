@@ -96,7 +96,7 @@ async def policy(exchange: Exchange) -> dict[str, Any]:
 
     found = (await exchange.ask(acl.POLICY_GET, **exchange.given())).policy
     rules = await asyncio.to_thread(read_policy, found.rules, found.name)
-    return {**to_nomad(found), "RulesJSON": rules_json(rules)}
+    return {**to_nomad(found), "RulesJSON": rules_json(rules, found.rules)}
 
 
 @route(acl.POLICY_SELF)

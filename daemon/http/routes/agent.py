@@ -16,8 +16,10 @@ from daemon.http.route import route, serve
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import NotFound
 from daemon.model.server import ServerHealth
-from daemon.nomad_json.operator import member_json
+from daemon.nomad_json.operator import SERF_VERSIONS, member_json
 from daemon.nomad_json.write import time_text
+
+_NO_SPREAD = {"Rate": 0, "Stddev": 0}
 
 serve(api.STATUS_LEADER, "GET /v1/status/peers", "The RPC addresses of the region's servers.", answer="peers")
 
@@ -66,7 +68,9 @@ async def metrics(exchange: Exchange) -> Response | dict[str, Any]:
     for each in figures:
         named = {"Name": each.name, "Labels": each.labels}
         if each.name in METRICS and METRICS[each.name].kind == "counter":
-            counters.append(named | {"Count": 1, **dict.fromkeys(("Sum", "Min", "Max", "Mean"), each.value)})
+            counters.append(
+                named | {"Count": 1, **dict.fromkeys(("Sum", "Min", "Max", "Mean"), each.value)} | _NO_SPREAD
+            )
         else:
             gauges.append(named | {"Value": each.value})
     moment = (
@@ -74,7 +78,8 @@ async def metrics(exchange: Exchange) -> Response | dict[str, Any]:
         .replace("T", " ")
         .replace("Z", " +0000 UTC")
     )
-    return {"Timestamp": moment, "Gauges": gauges, "Counters": counters, "Samples": [], "Points": []}
+    unused: dict[str, list[Any]] = {"Samples": [], "Points": [], "PrecisionGauges": []}
+    return {"Timestamp": moment, "Gauges": gauges, "Counters": counters, **unused}
 
 
 @route(api.AGENT_SELF)
@@ -102,7 +107,9 @@ async def self_(exchange: Exchange) -> dict[str, Any]:
         version=agent.version,
     )
     member = (
-        member_json(me, agent.region) if agent.server else {"Name": "", "Addr": None, "Port": 0, "Tags": None}
+        member_json(me, agent.region)
+        if agent.server
+        else {"Name": "", "Addr": None, "Port": 0, "Tags": None, **SERF_VERSIONS}
     )
     return {"config": _config(agent), "member": member, "stats": stats}
 

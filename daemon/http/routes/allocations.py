@@ -97,9 +97,10 @@ async def evaluations(exchange: Exchange) -> list[Evaluation]:
 
 
 @route(EVAL_LIST, "GET /v1/evaluations/count")
-async def count(exchange: Exchange) -> dict[str, int]:
+async def count(exchange: Exchange) -> dict[str, Any]:
     """The number of evaluations that fit the `filter`."""
-    return {"Count": len(await listed(exchange, EVAL_LIST, "evaluations"))}
+    matching = await listed(exchange, EVAL_LIST, "evaluations")
+    return {"Count": len(matching), **exchange.query_meta()}
 
 
 @route(EVAL_LIST, "GET /v1/job/{job}/evaluations")

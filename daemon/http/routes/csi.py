@@ -81,7 +81,7 @@ async def _put_volumes(exchange: Exchange, *, register: bool) -> dict[str, Any]:
                 500, f'{_FINAL}the plugin has refused volume "{wanted.id}": {found.volume.state_description}'
             )
         made.append(volume_json(found, ()))
-    return {"Volumes": made, "Warnings": "; ".join(exchange.warnings)}
+    return {"Volumes": made, "Warnings": "; ".join(exchange.warnings), **exchange.query_meta()}
 
 
 @route(api.CSI_DEREGISTER, missing=_MISSING)

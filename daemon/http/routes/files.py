@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 from starlette.responses import PlainTextResponse, Response
 
 from daemon.api.agent import AGENT_MONITOR, AGENT_SELF, NODE_MONITOR
@@ -162,4 +163,6 @@ async def _chunks(
                 yield b""
                 continue
             frame = decode(data, FileFrame) if is_framed else FileFrame(data=data)
+            if operation in (AGENT_MONITOR, NODE_MONITOR):
+                frame = replace(frame, file_event="log")
             yield frame.data if is_plain else msgspec.json.encode(frame) + b"\n"

@@ -119,6 +119,7 @@ async def versions(exchange: Exchange) -> dict[str, Any]:
             raise HttpError(404, f"tag {tag!r} not found" if tag else f"version {wanted} not found")
         diffs = tuple(diff_jobs(base, job) for job in answer.versions)
     return {
+        **exchange.query_meta(),
         "Versions": answer.versions,
         "Diffs": diffs or None if exchange.flag("diffs") else None,
         "Index": answer.index,
@@ -184,7 +185,8 @@ async def tag_version(exchange: Exchange) -> dict[str, Any]:
 @route(deployments.JOB_TAG, "DELETE /v1/job/{job_id}/versions/{name}/tag")
 async def untag_version(exchange: Exchange) -> dict[str, Any]:
     """Remove the name of a version."""
-    return registered(await exchange.ask(deployments.JOB_TAG, **exchange.path, unset=True))
+    answer = await exchange.ask(deployments.JOB_TAG, **exchange.path, unset=True)
+    return registered(answer) | {"Name": "", "Description": "", "TaggedTime": 0}
 
 
 # ---- scaling and launches ----

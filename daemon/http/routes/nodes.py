@@ -21,6 +21,12 @@ from daemon.nomad_json.nodes import DynamicHostVolume, host_stats_json, stub_jso
 
 _MISSING = "node not found"
 _UNKNOWN = "Unknown node"
+#: Nomad responds to a change of a node with the message that also answers its heartbeats.
+_OF_HEARTBEATS = (
+    dict.fromkeys(("Features", "HeartbeatTTL", "LastContact", "NumNodes"), 0)
+    | dict.fromkeys(("LeaderRPCAddr", "NextToken", "SchedulingEligibility"), "")
+    | {"KnownLeader": False, "Servers": None, "SignedIdentity": None}
+)
 
 
 @route(api.NODE_GET, missing=_MISSING)
@@ -77,6 +83,7 @@ def _updated(index: int, eval_ids: Sequence[str]) -> dict[str, Any]:
         "EvalCreateIndex": index if ids else 0,
         "NodeModifyIndex": index,
         "Index": index,
+        **_OF_HEARTBEATS,
     }
 
 
@@ -127,7 +134,9 @@ async def stats(exchange: Exchange) -> dict[str, Any]:
     """The usage of the machine of `node_id`, or of this agent."""
     node = (await exchange.look_up(api.NODE_GET, id=await _node_id(exchange))).node
     usage = await exchange.look_up(api.NODE_STATS, id=node.id)
-    return host_stats_json(usage, node.attributes.get("unique.storage.volume", ""))
+    return host_stats_json(
+        usage, node.attributes.get("unique.storage.volume", ""), node.node_resources.cpu_shares
+    )
 
 
 @route(api.NODE_META_READ, missing=_UNKNOWN)

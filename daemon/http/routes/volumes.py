@@ -100,7 +100,7 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
     is_new = not wanted.id
     namespace = wanted.namespace or exchange.query.get("namespace") or "default"
     wanted = replace(wanted, id=wanted.id or str(uuid.uuid4()), namespace=namespace)
-    await exchange.ask(
+    written = await exchange.ask(
         api.VOLUME_PUT,
         volume=wanted,
         is_new=is_new,
@@ -114,7 +114,7 @@ async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
             with suppress(PermissionDenied):
                 await exchange.ask(api.VOLUME_DELETE, id=found.id, force=True, namespace=namespace)
         raise HttpError(500, f'volume "{found.name}" is not ready: {found.state_description}')
-    return {"Volume": found, "Warnings": "; ".join(exchange.warnings)}
+    return {"Volume": found, "Warnings": "; ".join(exchange.warnings), "Index": written.index}
 
 
 @route(api.VOLUME_DELETE, missing=_MISSING)

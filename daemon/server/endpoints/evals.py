@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.model.errors import NotLeader
 from daemon.model.evaluation import Evaluation
@@ -31,10 +33,22 @@ class EvalEndpoints(Endpoints):
             wanted = [e for e in found if self._matches(e, request)]
             taken, token = page_by_age(wanted, request, oldest_first=request.oldest_first)
             return api.EvalListResponse(
-                index=state.table_index("evals"), evaluations=tuple(taken), next_token=token
+                index=state.table_index("evals"),
+                evaluations=tuple(map(self._with_pool, taken)),
+                next_token=token,
             )
 
         return await blocking(self._context, request, read, "evals")
+
+    def _with_pool(self, evaluation: Evaluation) -> Evaluation:
+        if not evaluation.failed_tg_allocs:
+            return evaluation
+        job = self._context.state.job(evaluation.namespace, evaluation.job_id)
+        pool = job.node_pool if job is not None else ""
+        failed = {
+            name: replace(metric, node_pool=pool) for name, metric in evaluation.failed_tg_allocs.items()
+        }
+        return replace(evaluation, failed_tg_allocs=failed)
 
     @staticmethod
     def _matches(evaluation: Evaluation, request: api.EvalListRequest) -> bool:

@@ -41,7 +41,7 @@ async def test_policies_roles_and_tokens_can_be_read_and_written_back(kit):
     policy = await api.get("/v1/acl/policy/p")
     variables = {"Paths": [{"PathSpec": "p", "Capabilities": ["read"]}]}
     assert policy["RulesJSON"]["Namespaces"] == [
-        {"Name": "a", "Capabilities": ["list-jobs"], "Variables": variables}
+        {"Name": "a", "Policy": "", "Capabilities": ["list-jobs"], "Variables": variables}
     ]
     assert policy["RulesJSON"]["Node"]["Policy"] == "read"
     assert "x-encamp-warnings" not in (await api.send("PUT", "/v1/acl/policy/p", policy)).headers

@@ -90,3 +90,57 @@ async def test_a_token_rotates_the_root_key_if_it_may(kit, rules, status):
     token = await token_for(kit, "keys", f"operator {{ {rules} }}")
     over_tcp = HttpKit(kit, Role.HTTP)
     assert (await over_tcp.send("PUT", "/v1/operator/keyring/rotate", token=token.secret_id)).status == status
+
+
+WITH_NOMADS_KEYS = """
+job "web" {
+  ui {
+    link {
+      label = "home"
+      url   = "http://old.test"
+    }
+  }
+  group "g" {
+    scaling { max = 3 }
+    network { mode = "bridge" }
+    service {
+      name = "web"
+      port = "80"
+      connect {
+        sidecar_service {
+          proxy {
+            upstreams {
+              destination_name = "db"
+              local_bind_port  = 5432
+            }
+          }
+        }
+      }
+    }
+    service {
+      name = "exit"
+      connect {
+        gateway {
+          terminating {
+            service { name = "outside" }
+          }
+        }
+      }
+    }
+    task "t" { driver = "mock_driver" }
+  }
+}
+"""
+
+
+async def test_keys_that_only_nomad_needs_can_be_sent_back_without_a_change(kit):
+    parsed = await kit.http.put("/v1/jobs/parse", {"JobHCL": WITH_NOMADS_KEYS})
+    first = await kit.http.put("/v1/jobs", {"Job": parsed})
+    job = await kit.http.get("/v1/job/web")
+    again = await kit.http.put("/v1/jobs", {"Job": job})
+    assert "no field" not in first["Warnings"] + again["Warnings"]
+    assert (await kit.http.get("/v1/job/web"))["Version"] == 0
+    job["UI"]["Links"][0]["URL"] = "http://new.test"
+    await kit.http.put("/v1/jobs", {"Job": job})
+    [link] = (await kit.http.get("/v1/job/web"))["UI"]["Links"]
+    assert link["URL"] == link["Url"] == "http://new.test"

@@ -175,7 +175,7 @@ async def test_usage_and_restarts(kit):
     path = f"/v1/client/allocation/{await place(kit, node)}"
     total, one = [(await http.get(f"{path}/stats{query}"))["ResourceUsage"] for query in ("", "?task=u")]
     assert (total["MemoryStats"]["Usage"], one["MemoryStats"]["Usage"]) == (7, 4)
-    assert (total["DeviceStats"][0]["Type"], one["DeviceStats"]) == ("gpu", None)
+    assert (total["DeviceStats"][0]["Type"], one["DeviceStats"]) == ("gpu", [])
     for body, task in (({"TaskName": "t"}, "t"), (None, "")):
         assert await http.put(f"{path}/restart", body) == {"Index": 0} and node.request.task == task
 
