@@ -37,10 +37,14 @@ def agent(make_agent, request):
     return agent
 
 
-def installed(name):
+def cache():
     if "ENCAMP_TEST_CACHE" not in os.environ:
         pytest.fail("run these tests with `make test-interop`, which installs their programs", pytrace=False)
-    prefix = Path(os.environ["ENCAMP_TEST_CACHE"], "interop")
+    return Path(os.environ["ENCAMP_TEST_CACHE"])
+
+
+def installed(name):
+    prefix = cache() / "interop"
     return next(each for each in (prefix / "venv/bin" / name, prefix / "bin" / name) if each.exists())
 
 

@@ -1,43 +1,14 @@
 """`encamp migrate` moves the jobs and variables of a real Nomad, and they run."""
 
 import json
-import os
-import subprocess
 
 import pytest
 
-from tests.interop.conftest import installed
+from tests.interop.real_nomad import NOMAD, needs_nomad, nomad_agent
 from tests.support.harness import wait_for
 
-pytestmark = [
-    pytest.mark.long,
-    pytest.mark.skipif(
-        os.geteuid() != 0, reason="Nomad's agent runs only in a network namespace, which needs root"
-    ),
-]
+pytestmark = [pytest.mark.long, needs_nomad]
 
-#: a server alone fingerprints nothing, and so asks no cloud for metadata.
-CONFIG = """
-data_dir             = "%s"
-bind_addr            = "127.0.0.1"
-disable_update_check = true
-advertise {
-  http = "127.0.0.1"
-  rpc  = "127.0.0.1"
-  serf = "127.0.0.1"
-}
-server {
-  enabled          = true
-  bootstrap_expect = 1
-}
-acl { enabled = true }
-consul {
-  auto_advertise   = false
-  server_auto_join = false
-  client_auto_join = false
-}
-"""
-NOMAD = "http://127.0.0.1:4646"
 PORT = 'network {\n  port "http" {}\n}\n'
 SECRET = """template {
   destination = "secrets/env"
@@ -82,18 +53,9 @@ def job_file(id_):
 
 
 @pytest.fixture
-def source(tmp_path):
-    (tmp_path / "nomad.hcl").write_text(CONFIG % (tmp_path / "nomad"))
-    log, command = tmp_path / "nomad.log", [installed("nomad"), "agent", "-config", tmp_path / "nomad.hcl"]
-    with (
-        log.open("wb") as out,
-        subprocess.Popen(command, env={"CHECKPOINT_DISABLE": "1"}, stdout=out, stderr=out) as nomad,
-    ):
-        try:
-            wait_for("Nomad's keys", lambda: "initialized keyring" in log.read_text(), 120, log.read_text)
-            yield
-        finally:
-            nomad.kill()
+def source():
+    with nomad_agent():
+        yield
 
 
 @pytest.mark.parametrize("agent", ["acl"], indirect=True)
