@@ -16,7 +16,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster dist test test-system test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
+.PHONY: help demo cluster dist test test-system test-engine test-interop test-lowest test-guest test-pythons long check sim soak chaos mutate bench measure docs browser interop-tools pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -69,6 +69,10 @@ test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades, planted bu
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
 	@$(PYTEST) -n logical -m "not long and (thorough or hypothesis or frames)" $(QUICK)
+
+test-engine: $(VENV)/.dev  ## the system tests of one container engine, which it installs; needs root: ENGINE=docker20, docker28 or podman5, TESTS="paths"
+	@contrib/dev/prepare-machine
+	@$(BIN)/python -m tests.support.engines "$(CACHE)" "$(ENGINE)" $(PYTEST) $(or $(TESTS),tests/system)
 
 browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web UI
 	@contrib/dev/prepare-machine chromium

@@ -2,7 +2,7 @@
 
 The own engine lives under a fixed directory in the temporary folder (its images are kept, so the next run starts fast)
 and is shared through file locks: each process that uses it holds a shared lock; the last one to leave stops it. An
-engine that somebody else runs is used and never stopped.
+engine that somebody else runs is used and never stopped, unless `make test-engine` has chosen one (engines.py).
 Fixtures: `docker_engine` (session; busybox and redis images are there), `private_engine` (an engine of the test's own,
 which it may kill). Import them into a conftest.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import json
 import os
 import shutil
 import signal
@@ -24,9 +25,10 @@ from typing import Any
 
 import pytest
 
-from tests.support import images
+from tests.support import engines, images
 
-ROOT = Path(tempfile.gettempdir()) / "encamp-test-engine"
+CHOSEN = engines.chosen()
+ROOT = Path(tempfile.gettempdir()) / f"encamp-test-{CHOSEN.name if CHOSEN else 'engine'}"
 START_TIMEOUT_S = 40.0
 STOP_TIMEOUT_S = 30.0
 SWEEP_TIMEOUT_S = 30.0
@@ -52,6 +54,8 @@ def answers(endpoint: str) -> bool:
 
 def running_endpoint() -> str:
     """The endpoint of an engine that is there already: DOCKER_HOST or the usual socket; empty: none."""
+    if CHOSEN:
+        return ""
     for endpoint in (os.environ.get("DOCKER_HOST", ""), "unix:///var/run/docker.sock"):
         if not endpoint or (endpoint.startswith("unix://") and not os.path.exists(endpoint[7:])):
             continue
@@ -72,13 +76,22 @@ def why_no_engine() -> str:
 class Dockerd:
     """One `dockerd` with its own directory, socket and containerd, as separate processes as on a real machine."""
 
-    def __init__(self, root: Path, *, own_network: bool = False, options: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self,
+        root: Path,
+        *,
+        own_network: bool = False,
+        options: tuple[str, ...] = (),
+        prefix: tuple[str, ...] = (),
+    ) -> None:
+        """`prefix`: words before dockerd's command."""
         self.root = root
         self.socket = root / "engine.sock"
         self.endpoint = f"unix://{self.socket}"
         self.containerd_socket = root / "containerd.sock"
         self.own_network = own_network
         self.options = options
+        self.prefix = prefix
 
     def start(self) -> None:
         """Start what does not run and wait until the engine answers."""
@@ -101,9 +114,13 @@ class Dockerd:
             f"--pidfile={self.root}/docker.pid",
             *self.options,
         ]
+        if CHOSEN:
+            (self.root / "daemon.json").write_text(json.dumps(CHOSEN.daemon_config))
+            command.append(f"--config-file={self.root}/daemon.json")
         (self.root / "docker.pid").unlink(missing_ok=True)
         # two engines in one network namespace would fight for the bridge docker0 and its firewall rules
-        self._spawn("dockerd", *command, prefix=["unshare", "--net"] if self.own_network else [])
+        network = ("unshare", "--net") if self.own_network else ()
+        self._spawn("dockerd", *command, prefix=(*network, *self.prefix))
         while not answers(self.endpoint):
             self._check("dockerd", deadline)
 
@@ -111,6 +128,8 @@ class Dockerd:
         with (self.root / f"{program}.log").open("wb") as output:
             process = subprocess.Popen(
                 [*prefix, program, *arguments],
+                # as in a service; that of a test need not exist, and containerd would put its files there
+                env={name: value for name, value in os.environ.items() if name != "XDG_RUNTIME_DIR"},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

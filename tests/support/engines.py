@@ -1,6 +1,6 @@
 """The container engines that tests run on: which there are, how to install one, and what it needs to run.
 
-`python -m tests.support.engines CACHE NAME` installs one into the folder CACHE, and prints the folder of its programs.
+`python -m tests.support.engines CACHE NAME PYTEST...` installs one into the folder CACHE, and runs its driver's tests.
 Theory: the default is the machine's own. Each other one lives in a folder below the cache, and comes first in PATH.
 Its programs refer to that folder by its absolute path, so a test machine must see it at the same place.
 Not here: starting an engine (engine.py, podman.py, tests/chaos).
@@ -9,6 +9,7 @@ Not here: starting an engine (engine.py, podman.py, tests/chaos).
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import shutil
 import subprocess
@@ -17,6 +18,8 @@ import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+
+from tests.support.own_network import own_network
 
 INSTALL_TIMEOUT_S = 1200
 DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
@@ -180,15 +183,39 @@ def _run(*command: str, env: Mapping[str, str] | None = None, cwd: Path | None =
     return done.stdout
 
 
-def main(cache: str, name: str) -> None:
-    """Install an engine, and print the folder of its programs."""
+def chosen() -> Engine | None:
+    """The engine that this run of the tests is for; None: whichever the machine has."""
+    name = os.environ.get("ENCAMP_TEST_ENGINE")
+    return named(name) if name else None
+
+
+def _environment(engine: Engine, cache: Path, docker_config: Path) -> dict[str, str]:
+    """Makes the tests, and the commands that they run, use the engine."""
+    plugins = {"cliPluginsExtraDirs": [str(engine.cli_plugins(cache))]}
+    (docker_config / "config.json").write_text(json.dumps(plugins))
+    return {
+        **os.environ,
+        "PATH": f"{engine.programs(cache)}{os.pathsep}{os.environ['PATH']}",
+        "DOCKER_CONFIG": str(docker_config),
+        "ENCAMP_TEST_CACHE": str(cache.resolve()),
+        "ENCAMP_TEST_ENGINE": engine.name,
+    }
+
+
+def main(cache: str, name: str, *pytest_command: str) -> int:
+    """Install an engine, and run those tests of a command that use its driver."""
     try:
         engine = named(name)
         install(engine, Path(cache))
     except InstallError as error:
         sys.exit(str(error))
-    print(engine.programs(Path(cache)))
+    if os.geteuid() != 0:
+        sys.exit("only root can start an engine for the tests")
+    # an engine of the machine would fight with this one for the bridge and the firewall rules
+    with own_network(), tempfile.TemporaryDirectory() as docker_config:
+        environment = _environment(engine, Path(cache), Path(docker_config))
+        return subprocess.run([*pytest_command, "-m", engine.driver], env=environment, check=False).returncode
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    sys.exit(main(*sys.argv[1:]))

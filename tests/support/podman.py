@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 
-from tests.support import images
+from tests.support import engines, images
 from tests.support.engine import answers, api, sweep
 
 START_TIMEOUT_S = 40.0
@@ -53,6 +53,19 @@ log_driver = "k8s-file"
 runtime = "{"runc" if shutil.which("runc") else "crun"}"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
+{_helpers()}"""
+
+
+def _helpers() -> str:
+    """The line that tells a podman outside the machine's packages where its own programs are."""
+    engine = engines.chosen()
+    if engine is None or engine.driver != "podman":
+        return ""
+    folders = engine.podman_helpers(Path(os.environ["ENCAMP_TEST_CACHE"]))
+    return f"""helper_binaries_dir = {list(map(str, folders))}
+conmon_path = ["{shutil.which("conmon")}"]
+[engine.runtimes]
+runc = ["{shutil.which("runc")}"]
 """
 
 
@@ -73,7 +86,8 @@ class Podman:
         self.environment = {
             **os.environ,
             "CONTAINERS_CONF": str(root / "containers.conf"),
-            "CONTAINERS_REGISTRIES_CONF": str(root / "registries.conf"),
+            # podman 5 does not heed CONTAINERS_REGISTRIES_CONF, but both versions read the user's own file
+            "HOME": str(root),
             # for /version and /info, podman asks dpkg who owns its helpers: most of a second with the real database
             "DPKG_ADMINDIR": str(root / "no-dpkg"),
         }
@@ -82,7 +96,8 @@ class Podman:
     def start(self) -> None:
         """Start the service and wait until it answers."""
         (self.root / "containers.conf").write_text(_configuration())
-        (self.root / "registries.conf").write_text(_REGISTRIES)
+        (self.root / ".config/containers").mkdir(parents=True, exist_ok=True)
+        (self.root / ".config/containers/registries.conf").write_text(_REGISTRIES)
         storage = [f"--root={self.root}/data", f"--runroot={self.root}/run"]
         with (self.root / "log").open("ab") as log:
             self._process = subprocess.Popen(

@@ -11,6 +11,9 @@ def pytest_itemcollected(item):
     # otherwise each worker would start a podman of its own
     if "podman_engine" in item.fixturenames:
         item.add_marker(pytest.mark.xdist_group(f"podman-{item.path.stem}"))
+        item.add_marker(pytest.mark.podman)
+    if {"docker_engine", "private_engine"} & set(item.fixturenames):
+        item.add_marker(pytest.mark.docker)
 
 
 @pytest.hookimpl(trylast=True)

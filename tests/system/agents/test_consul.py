@@ -203,6 +203,7 @@ def test_containers_in_every_network(private_engine, make_agent, tmp_path):
 
 
 @pytest.mark.long
+@pytest.mark.podman
 def test_podman_containers_in_the_default_and_the_host_network(machine, make_agent, tmp_path):
     # started here, so that it is on the test's machine
     with contextmanager(podman_engine.__wrapped__)() as podman:

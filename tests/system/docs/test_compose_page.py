@@ -1,9 +1,7 @@
 """The guide to Compose files, on a real engine."""
 
-import os
 import shutil
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
@@ -21,8 +19,6 @@ pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks, pytest.mark.
 @pytest.fixture
 def agent(private_engine, make_agent, tmp_path):
     """An agent in the network of its engine."""
-    # the engine has inherited it, and runc needs it for each exec
-    Path(os.environ["XDG_RUNTIME_DIR"]).mkdir()
     there = ("nsenter", f"--net=/proc/{private_engine._pid('dockerd')}/ns/net")
     links = ("set lo up", "add cable0 type veth", "set cable0 up", "set veth0 up")
     for words in (*(f"link {each}" for each in links), f"address add {HERE}/24 dev cable0"):

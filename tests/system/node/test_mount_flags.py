@@ -34,7 +34,7 @@ TRY = (
         "raw_exec",
         pytest.param("exec", marks=pytest.mark.runc),
         pytest.param("docker", marks=pytest.mark.docker),
-        "podman",
+        pytest.param("podman", marks=pytest.mark.podman),
     ],
 )
 async def test_a_task_has_a_volume_with_the_flags_that_its_job_asks_for(data_dir, request, driver):

@@ -140,7 +140,7 @@ async def test_relative_volumes_need_no_permission(driver: DockerDriver, make_ta
         ({"extra_hosts": ["there:10.1.2.3"]}, "grep there /etc/hosts | tr '\\t' ' '", "10.1.2.3 there\n"),
         (
             {"dns_servers": ["10.9.8.7"], "network_mode": "bridge"},
-            "grep name /etc/resolv.conf",
+            "grep ^name /etc/resolv.conf",
             "nameserver 10.9.8.7\n",
         ),
         ({"ulimit": {"nofile": "123:456"}}, "ulimit -n; ulimit -Hn", "123\n456\n"),
@@ -315,7 +315,10 @@ async def test_output_that_the_engine_has_thrown_away_is_an_event(
 
 @pytest.mark.root
 @pytest.mark.parametrize("tty", [False, True])
-async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty):
+async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty, request):
+    if int(client.version()["Version"].partition(".")[0]) >= 28:
+        reason = "this Docker ends each read at the record without an error, and returns no tail of that file"
+        request.applymarker(pytest.mark.xfail(reason=reason, raises=TimeoutError, strict=True))
     task = make_task("i=0; while :; do i=$((i+1)); echo line$i; sleep 0.02; done", config={"tty": tty})
     first = drivers.make()
     handle = await first.start(task)

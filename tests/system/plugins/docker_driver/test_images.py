@@ -457,7 +457,7 @@ async def test_a_preflight_finds_a_missing_host_path(drivers, config):
 async def test_a_preflight_judges_only_the_credentials_that_it_knows(drivers, registry):
     driver, image = drivers.make(), registry.push()
     await driver.preflight({"image": image, "auth": AUTH | {"password": "${secret.registry.password}"}}, "")
-    with pytest.raises(DriverError, match="unauthorized"):
+    with pytest.raises(DriverError, match="(?i)unauthorized"):
         await driver.preflight({"image": image, "auth": AUTH | {"password": "wrong"}}, "")
 
 

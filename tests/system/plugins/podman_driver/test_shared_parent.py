@@ -16,7 +16,13 @@ __all__ = ["docker_engine"]
 pytestmark = [pytest.mark.root]
 
 
-@pytest.mark.parametrize("kind", [pytest.param(DockerDriver, marks=pytest.mark.docker), PodmanDriver])
+@pytest.mark.parametrize(
+    "kind",
+    [
+        pytest.param(DockerDriver, marks=pytest.mark.docker),
+        pytest.param(PodmanDriver, marks=pytest.mark.podman),
+    ],
+)
 def test_a_container_is_in_the_parent_of_all_tasks(kind, request, tmp_path):
     contract = DriverContract()
     contract.driver_class, contract.needs_supervisor = kind, True
