@@ -11,6 +11,7 @@ import msgspec
 class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     """How a task or command ended. If `error` is set, the exit status is unknown, and the task counts as failed.
 
+    oom_killed: it has failed, and the kernel has killed it, or one of its processes, for lack of memory.
     ended_mono_ns: when it ended, on this machine's monotonic clock; 0: just now.
     """
 
@@ -21,6 +22,8 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
     ended_mono_ns: int = 0
     #: the most memory that the task has used, page cache included; 0: not known.
     memory_peak_bytes: int = 0
+    #: how many of its processes were killed for lack of memory, however it ended; at least so many for a container.
+    oom_kills: int = 0
 
     @property
     def successful(self) -> bool:

@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from plugins.docker_driver.facts import is_podman
 from plugins.docker_driver.stream import (
     CONNECT_TIMEOUT_S,
     Address,
@@ -188,12 +189,16 @@ class Engine:
         return {}
 
     async def follows_rotation(self) -> bool:
-        """True when a log stream that follows is exact while the engine's log files rotate (since 23.0)."""
+        """True when a log stream that follows is exact while the engine's log files rotate (Docker 23.0).
+
+        That of Podman never is: when the container ends, it skips lines that the reader is not ready for.
+        """
         if self._follows is None:
             # the client knows it from connecting; podman may take seconds to answer a request for its version
             version = await self.call(lambda client: str(client.api_version))
             major, _, minor = version.partition(".")
-            self._follows = (int(major), int(minor or 0)) >= FOLLOWS_API
+            is_recent = (int(major), int(minor or 0)) >= FOLLOWS_API
+            self._follows = is_recent and not is_podman(await self.info())
         return self._follows
 
     async def info(self) -> dict[str, Any]:

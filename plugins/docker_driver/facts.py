@@ -15,7 +15,10 @@ from plugins.driver import DriverError, ExitResult, TaskStats
 
 ENGINE_ATTRIBUTE = "unique.driver.docker.engine"
 
-_PORT: Final = re.compile(r"(?:Bind for|listen tcp4?|listen udp4?|exposing port \w+) ([\d.:\[\]a-f]+:\d+)")
+_PORT: Final = re.compile(
+    r"(?:Bind for|bind host port(?: for)?|listen tcp4?|listen udp4?|exposing port \w+) "
+    r"((?:[\d.]+|\[[\da-f:.]+\]|[\da-f:]*):\d+)"
+)
 #: added to a signal's number in an exit code.
 SIGNAL_CODES: Final = 128
 #: words in errors of the engine that may not occur again at a later attempt.
@@ -35,9 +38,20 @@ def exit_result(inspected: dict[str, Any]) -> ExitResult | None:
         # the engine reports death by a signal in the exit code, as a shell does
         signal=code - SIGNAL_CODES if SIGNAL_CODES < code <= SIGNAL_CODES + signal.SIGRTMAX else 0,
         # the kernel may have killed only a child of the main process for memory: that is not the task's end
-        oom_killed=bool(state.get("OOMKilled")) and code != 0,
+        oom_killed=oom_kills(inspected) > 0 and code != 0,
+        oom_kills=oom_kills(inspected),
         error=str(state.get("Error") or "") if code != 0 else "",
     )
+
+
+def oom_kills(inspected: dict[str, Any]) -> int:
+    """How many of a container's processes were killed for lack of memory, at least: engines do not count them."""
+    return 1 if (inspected.get("State") or {}).get("OOMKilled") else 0
+
+
+def is_podman(info: dict[str, Any]) -> bool:
+    """Whether the engine is Podman, which may also be behind Docker's socket. `info`: its /info."""
+    return "BuildahVersion" in info
 
 
 def ended_mono_ns(inspected: dict[str, Any], wall_ns: int, mono_ns: int) -> int:

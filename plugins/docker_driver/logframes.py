@@ -6,8 +6,8 @@ the machine's own zone. It is converted to UTC with a fixed width, so that the t
 lines at 16 KiB and gives all pieces of one line the same time. Therefore a position is (time, number of messages seen
 with that time), separately for each stream.
 
-A stream that is resumed with `since` begins again at the position's time. `Resume` drops the messages that were seen
-before. If they do not come again, the engine has deleted some output.
+A stream that is resumed with `since` begins again just before the position's time. `Resume` drops the messages
+that were seen before. If they do not come again, the engine has deleted some output.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ HEADER_BYTES: Final = 8
 #: the engine's largest message; a longer line comes in pieces.
 MESSAGE_BYTES: Final = 16_384
 MAX_FRAME_BYTES: Final = 2**20
+#: Podman rounds `since`, and leaves out the messages of exactly that time, some of which may be new.
+_OVERLAP_NS: Final = 1_000
 #: with a terminal, the engine's own errors are lines without a time.
 _COMPLAINT: Final = b"Error grabbing logs: "
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
@@ -60,7 +62,11 @@ class Position(msgspec.Struct, frozen=True):
     def since(self) -> str:
         """The engine's `since` for a resumed stream: `SECONDS.NANOSECONDS`, empty for the beginning."""
         stamps = [seen.stamp for seen in (self.stdout, self.stderr) if seen.stamp]
-        return stamp_to_unix(min(stamps)) if stamps else ""
+        if not stamps:
+            return ""
+        position_ns = int(stamp_to_unix(min(stamps)).replace(".", ""))
+        seconds, fraction_ns = divmod(position_ns - _OVERLAP_NS, 10**9)
+        return f"{seconds}.{fraction_ns:09d}"
 
 
 def stamp_to_unix(stamp: str) -> str:

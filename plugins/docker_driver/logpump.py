@@ -200,10 +200,10 @@ class LogPump:
             await self._read_on_bell(resume)
 
     async def _read_on_bell(self, resume: Resume) -> None:
-        """Follow an engine whose log stream skips and repeats output when its files rotate.
+        """Follow an engine whose log stream skips or repeats output: an old Docker, or Podman.
 
         That stream only signals new output. After each signal, the pump reads what the engine has stored, which is
-        exact. This is for old engines only, because each read starts at the beginning of the engine's file.
+        exact. This is for those engines only, because each read starts at the beginning of the engine's file.
         """
         bell = asyncio.Event()
         async with self._open(resume, follow=True) as stream:

@@ -19,7 +19,11 @@ from plugins.driver import DriverError
 #: seconds between two progress events: people read them one by one.
 REPORT_EVERY_S: Final = 10.0
 _MISSING: Final = ("not found", "does not exist", "no such image", "manifest unknown", "name unknown")
-_DENIED: Final = ("unauthorized", "no basic auth", "authentication required", "denied", "incorrect username")
+#: with the containerd image store, Docker passes on the status of the registry's response, and not its words.
+_DENIED: Final = (
+    *("unauthorized", "no basic auth", "authentication required", "denied", "incorrect username"),
+    "403 forbidden",
+)
 #: these count before the other words, which the page of a proxy may contain too.
 _TEMPORARY: Final = re.compile(r"toomanyrequests|(http|status|code):? (429|50[234])\b")
 MB: Final = 1_000_000

@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from plugins.docker_driver.engine import Engine
+from plugins.docker_driver.facts import is_podman
 from plugins.docker_driver.logframes import stamp_to_unix
 
 #: fewer than the 256 that Docker keeps.
@@ -24,8 +25,7 @@ async def has_restarted(engine: Engine, inspected: dict[str, Any]) -> bool:
     if await _count_events(engine, stamp_to_unix(inspected["State"]["FinishedAt"]), 1):
         return False
     info = await engine.ask_json("/info")
-    is_podman = "BuildahVersion" in info
-    if is_podman or info.get("LiveRestoreEnabled"):
+    if is_podman(info) or info.get("LiveRestoreEnabled"):
         return False
     now = f"{datetime.fromisoformat(info['SystemTime']).timestamp():.6f}"
     return await _count_events(engine, now, _EVENTS_MAX) < _EVENTS_MAX

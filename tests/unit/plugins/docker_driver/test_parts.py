@@ -181,7 +181,8 @@ def test_a_terminals_lines() -> None:
 def test_times_for_the_engine() -> None:
     assert stamp_to_unix("1970-01-01T00:01:00.000000005Z") == "60.000000005"
     assert Position().since() == ""
-    assert Position(Seen(stamp(5), 1), Seen(stamp(3), 1)).since().endswith(".000000003")
+    assert Position(Seen(stamp(5000), 1), Seen(stamp(3000), 1)).since().endswith(".000002000")
+    assert Position(Seen(stamp(3), 1)).since().endswith(".999999003")
 
 
 def test_position_file(tmp_path: Path) -> None:
@@ -307,6 +308,11 @@ def test_pull_progress() -> None:
             "was refused .the registry may require an auth block",
             False,
         ),
+        (
+            "unexpected status from HEAD request to http://r/v2/x/manifests/9: 403 Forbidden",
+            "was refused",
+            False,
+        ),
         ("dial tcp: lookup r.io: no such host", "failed", True),
         ("toomanyrequests: rate limit", "failed", True),
     ],
@@ -323,6 +329,14 @@ def test_pull_errors(text: str, words: str, recoverable: bool) -> None:
 @pytest.mark.parametrize(
     ("error", "words", "recoverable"),
     [
+        (
+            EngineError(
+                "failed to bind host port for 10.0.0.1:80:172.17.0.2:8080/tcp: address already in use",
+                status=500,
+            ),
+            "10.0.0.1:80 is taken by another program",
+            True,
+        ),
         (
             EngineError("driver failed: Bind for 0.0.0.0:80 failed: port is already allocated", status=500),
             "0.0.0.0:80 is taken by another program",
