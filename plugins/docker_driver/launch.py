@@ -18,12 +18,12 @@ from typing import Any, ClassVar, Final, TypeVar
 
 from msgspec.structs import replace
 
-from plugins.docker_driver import auth, selinux
+from plugins.docker_driver import auth, podman_rights, selinux
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.facts import exposed_port, start_error
+from plugins.docker_driver.facts import exposed_port, is_podman, start_error
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.mounts import keep_anonymous, mount_targets, take_read_only_fills
 from plugins.docker_driver.pause_container import PauseContainers
@@ -221,6 +221,8 @@ class Launcher:
             if self.needs_pause_container and joins_allocation(task, config):
                 await self.pause_containers.ensure(task)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
+            if is_podman(info):
+                await podman_rights.match_docker(self.engine, body, config)
             bound = [mount for mount in body["HostConfig"]["Mounts"] if mount["Type"] == "bind"]
             if info.get("MemoryLimit") is False:
                 self.report(

@@ -34,6 +34,11 @@ def _plain(names: list[str] | tuple[str, ...]) -> set[str]:
     return {name.lower().removeprefix("cap_") for name in names}
 
 
+def requested_capabilities(config: DockerConfig) -> list[str]:
+    """Those of `cap_add`, as the engine spells them."""
+    return sorted(name.upper() for name in _plain(config.cap_add))
+
+
 def refused_capabilities(config: DockerConfig, settings: DockerSettings) -> set[str]:
     allowed = _plain(settings.allow_caps)
     return set() if "all" in allowed else _plain(config.cap_add) - allowed
