@@ -28,6 +28,7 @@ from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, container_name, joins_allocation
 from plugins.docker_driver.dangling import Dangling, own_tasks
+from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE, closed_networks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
 from plugins.docker_driver.facts import (
@@ -36,6 +37,7 @@ from plugins.docker_driver.facts import (
     engine_id,
     exit_result,
     exposed_port,
+    oom_kills,
     stats_of,
     unhealthy,
 )
@@ -49,6 +51,7 @@ from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
 from plugins.docker_driver.tracked import HandleState, Tracked, encode_state
 from plugins.docker_driver.units import duration_s, split_image
+from plugins.docker_driver.visibility import why_hidden
 from plugins.driver import (
     Capabilities,
     ConfigError,
@@ -134,6 +137,7 @@ class DockerDriver(Driver):
         )
         self._seen_engine = False
         self._engine_id = ""
+        self._can_mount = False
 
     def read_settings(self, block: dict[str, Any]) -> DockerSettings:
         """The agent's plugin block."""
@@ -161,6 +165,9 @@ class DockerDriver(Driver):
                 found = attributes(version, info, await self._bridge())
                 if info.get("ContainersPaused") and (paused := await self._paused_allocations()):
                     found["unique.driver.docker.paused"] = ",".join(paused)
+                if self.engine.address.socket_path and (closed := await closed_networks(self.engine, info)):
+                    found[CLOSED_NETWORKS_ATTRIBUTE] = ",".join(closed)
+                obstacle = await self._mount_obstacle(info)
         except TimeoutError:
             why = f"the Docker engine did not respond within {FINGERPRINT_TIMEOUT_S:g} s"
             return Fingerprint(health="unhealthy", description=why)
@@ -188,7 +195,18 @@ class DockerDriver(Driver):
         found[GRANTS_ATTRIBUTE] = grants_of(self.settings)
         if path and self.settings.volumes.allowed_paths:
             found[IDENTITIES_ATTRIBUTE] = await self._identities.current()
+        if obstacle:
+            return Fingerprint(attributes=found, health="unhealthy", description=obstacle)
         return Fingerprint(attributes=found, description="Healthy")
+
+    async def _mount_obstacle(self, info: dict[str, Any]) -> str:
+        """Why the engine cannot mount the directories of any task, or "". It is asked until it can."""
+        directory = self.context.alloc_dir
+        if self._can_mount or directory is None or not await asyncio.to_thread(directory.is_dir):
+            return ""
+        obstacle = await why_hidden(self.engine, directory, info)
+        self._can_mount = not obstacle
+        return obstacle
 
     async def _paused_allocations(self) -> list[str]:
         filters: dict[str, Any] = {"label": LABEL_TASK, "status": "paused"}
@@ -470,7 +488,8 @@ class DockerDriver(Driver):
         for task_id in samplers.keys() - found.keys():
             with suppress(DriverError):
                 if (stats := await self.stats(task_id)).memory_rss_bytes:
-                    found[task_id] = msgspec.structs.replace(stats, memory_max_usage_bytes=0)
+                    kills = oom_kills(await self.engine.inspect(self._tracked(task_id).state.container_id))
+                    found[task_id] = msgspec.structs.replace(stats, memory_max_usage_bytes=0, oom_kills=kills)
         return found
 
     async def pull_image(self, task_id: str, image: str, policy: str, namespace: str) -> tuple[bool, bool]:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from daemon.api.jobs import JobRequest
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call
-from daemon.server import consul_advice, job_steps, place_steps
+from daemon.server import address_advice, consul_advice, job_steps, place_steps
 from daemon.server.context import ServerContext
 from daemon.server.controllers import dependencies
 from daemon.server.controllers.csi import jobs as csi
@@ -84,6 +84,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Guard(place_steps.require_limits_for_growth, (Purpose.SCALE,)),
     Change(job_steps.repeat_version, (Purpose.REVERT,)),
     Warn(consul_advice.warn_of_missing_consul),
+    Warn(address_advice.warn_of_closed_networks),
     Warn(variables.warn_of_unreadable_variables),
     Warn(csi.warn_of_host_volumes),
     Warn(place_steps.warn_of_memory_beyond_quota),

@@ -1,0 +1,58 @@
+"""Warns about a service that is registered with an address which Docker closes to other networks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.node import Node
+from daemon.model.scopes import ALL
+from daemon.server.submission import Submission
+
+_NODES_SHOWN = 3
+
+
+def address_warnings(job: Job, nodes: Iterable[Node]) -> Iterator[str]:
+    """One warning for each task with such a service. `nodes` is read only if there is one."""
+    tasks = [
+        (task, _docker_network(group, task))
+        for group in job.task_groups
+        for task in group.tasks
+        if task.driver == "docker" and any(service.address_mode == "driver" for service in task.services)
+    ]
+    if not tasks:
+        return
+    in_pool = [node for node in nodes if job.node_pool in (ALL, node.node_pool)]
+    for task, network in tasks:
+        names = sorted(node.name for node in in_pool if network in _closed_networks(node))
+        if not names:
+            continue
+        shown = ", ".join(names[:_NODES_SHOWN])
+        if len(names) > _NODES_SHOWN:
+            shown += f" and {len(names) - _NODES_SHOWN} more"
+        yield (
+            f'task "{task.name}" has a service with address_mode = "driver", but on {shown}, Docker drops what other '
+            f'networks send to addresses in its network "{network}". Tasks with mode = "bridge" cannot reach the '
+            'service there, although its checks pass. Remove address_mode, or set "allow-direct-routing" in '
+            "Docker's daemon.json (`encamp help containers`)"
+        )
+
+
+def _docker_network(group: TaskGroup, task: Task) -> str:
+    """The network of Docker in which the container gets its address; "": it is in that of its allocation."""
+    mode = str(task.config.get("network_mode", ""))
+    if not mode and group.has_own_network:
+        return ""
+    return "bridge" if mode in ("", "default") else mode
+
+
+def _closed_networks(node: Node) -> list[str]:
+    from plugins.docker_driver.direct_routing import CLOSED_NETWORKS_ATTRIBUTE
+
+    names = node.attributes.get(CLOSED_NETWORKS_ATTRIBUTE)
+    return names.split(",") if names else []
+
+
+def warn_of_closed_networks(submission: Submission) -> Iterator[str]:
+    """A step of admission."""
+    return address_warnings(submission.job, submission.state.nodes())
