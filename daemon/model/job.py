@@ -155,6 +155,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "csi_plugin_config": 3,
         "full_kill_timeout": 4,
         "pre_stop": 4,
+        "fail_on_oom": 6,
     }
 
     name: str
@@ -191,6 +192,8 @@ class Task(Wire, frozen=True, kw_only=True):
     full_kill_timeout: bool = False
     #: not in Nomad.
     pre_stop: PreStop | None = None
+    #: not in Nomad: it fails when any of its processes is killed for lack of memory.
+    fail_on_oom: bool = False
 
     @property
     def pre_stop_ns(self) -> int:

@@ -131,6 +131,11 @@ class TaskState(Wire, frozen=True, kw_only=True):
         )
 
     @property
+    def had_oom_kill(self) -> bool:
+        """True when one of its events says that a process was killed for lack of memory."""
+        return any(OOM_KILLS in event.details or "oom_killed" in event.details for event in self.events)
+
+    @property
     def ended_agent(self) -> bool:
         """True when starting the task has crashed the agent of its node."""
         return self.failed and any(ENDED_AGENT in event.details for event in self.events)
@@ -147,6 +152,8 @@ STDERR = "stderr"
 MEMORY_PEAK = "memory_peak"
 #: the message of an event of a task that keeps running.
 CHILD_OOM = "one of its processes was killed because the task ran out of memory (OOM)"
+#: detail of that event: how many processes of this run were killed so far.
+OOM_KILLS = "oom_kills"
 #: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
 REQUESTED = "requested"
 #: detail of a restart: how many restarts so far were requested or followed a reboot.

@@ -12,17 +12,21 @@ from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineDown, EngineError
 
 #: on an overloaded machine, the event follows the exit by about 0.1 s.
-_WAIT_S = 1.0
+_AFTER_SIGKILL_S = 1.0
+#: every other exit waits so long. Its process has outlived the kill, so the event has a head start.
+_AFTER_EXIT_S = 0.1
+_ANSWER_S = 5.0
 
 
-async def has_oom_event(engine: Engine, container_id: str) -> bool:
-    """Whether the engine has reported an OOM kill in a container, or does so within a moment."""
+async def has_oom_event(engine: Engine, container_id: str, *, was_killed: bool) -> bool:
+    """Whether the engine has reported an OOM kill in a container that has ended, or does so within a moment."""
     filters = json.dumps({"container": [container_id], "event": ["oom"]})
     # the exit must be reported even if the engine has gone, or a proxy forbids its events
     with suppress(EngineDown, EngineError, TimeoutError):
         async with (
-            asyncio.timeout(_WAIT_S),
+            asyncio.timeout(_ANSWER_S),
             engine.stream("GET", "/events", query={"since": 1, "filters": filters}) as stream,
+            asyncio.timeout(_AFTER_SIGKILL_S if was_killed else _AFTER_EXIT_S),
         ):
             async for _ in stream.json_lines():
                 return True

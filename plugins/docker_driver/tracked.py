@@ -147,9 +147,10 @@ class Tracked:
             found = ExitResult(
                 error="it exited with 0, but a restart of the Docker engine may have stopped it"
             )
-        if self.needs_events and found.signal == signal.SIGKILL and not found.oom_killed:
-            oom_killed = await has_oom_event(self.engine, self.state.container_id)
-            found = msgspec.structs.replace(found, oom_killed=oom_killed)
+        if self.needs_events and not found.oom_kills:
+            was_killed = found.signal == signal.SIGKILL
+            if await has_oom_event(self.engine, self.state.container_id, was_killed=was_killed):
+                found = msgspec.structs.replace(found, oom_killed=was_killed, oom_kills=1)
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
 

@@ -301,8 +301,9 @@ class Task:
         if self.report_timer is not None:
             self.report_timer.cancel()
         if self.layout is not None:  # the task has a cgroup
+            status["oom_kills"] = group.oom_kills(self.layout)
             if status["exit_code"] or status["signal"]:
-                status["oom_killed"] = bool(status.get("oom_killed") or group.oom_kills(self.layout))
+                status["oom_killed"] = bool(status.get("oom_killed") or status["oom_kills"])
             status["memory_peak_bytes"] = group.memory_peak(self.layout)
         status["ended_mono_ns"] = time.monotonic_ns()
         self.save("ending", durable=True, exit=status)

@@ -28,6 +28,7 @@ from daemon.cli.following.judge import (
     judge_stopped,
     stop_limit_s,
     with_abandoned,
+    with_oom_kills,
 )
 from daemon.cli.following.watch import AllocWatch, EvalWatch, Line
 from daemon.cli.session import Session
@@ -317,7 +318,9 @@ class Follower:
                 self.allocs = self.fetch(ALLOC_LIST, job=job.id).allocations
             groups = self._dependencies(job)
             verdict = judge_complete(job, status, version, self.allocs)
-            return verdict and with_abandoned(job, verdict, groups)
+            if verdict is None:
+                return None
+            return with_oom_kills(job, version, with_abandoned(job, verdict, groups), self.allocs)
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "complete", limit_s)
 

@@ -28,6 +28,7 @@ from daemon.model.policies import UpdateStrategy
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
 GRACE_S = 5.0
+_OOM_LINES_MAX = 5
 
 
 class Outcome(StrEnum):
@@ -304,6 +305,27 @@ def judge_complete(job: Job, status: str, version: int, allocs: Sequence[Allocat
     words = [*(line for each in bad[:3] for line in last_words(each)), _logs(job.id)]
     shown = ", ".join(f'"{each.id[:8]}" ({each.client_status})' for each in bad[:5])
     return Verdict(Outcome.FAILED, f'Job "{job.id}" has failed: allocation {shown}', tuple(words))
+
+
+def with_oom_kills(job: Job, version: int, verdict: Verdict, allocs: Iterable[Allocation]) -> Verdict:
+    """The verdict of a batch job that has ended, with the tasks in which a process was killed for lack of memory."""
+    lines = [
+        f'Task "{clean(name)}" of allocation "{alloc.id[:8]}": a process was killed for lack of memory (OOM)'
+        for alloc in allocs
+        if alloc.job_version == version
+        for name, state in sorted(alloc.task_states.items())
+        if state.had_oom_kill
+    ]
+    if not lines:
+        return verdict
+    if len(lines) > _OOM_LINES_MAX:
+        lines[_OOM_LINES_MAX:] = [f"... and {len(lines) - _OOM_LINES_MAX} more"]
+    if verdict.outcome is Outcome.COMPLETE:
+        lines.append("The result may be incomplete. With `fail_on_oom = true`, such a task fails.")
+    lines.append(
+        f"`encamp job failures {shlex.quote(job.parent_id or job.id)}` shows the memory that was used."
+    )
+    return Verdict(verdict.outcome, verdict.headline, (*verdict.lines, *lines))
 
 
 def with_abandoned(job: Job, verdict: Verdict, groups: Iterable[GroupWhy]) -> Verdict:

@@ -90,6 +90,14 @@ class Exited(Input, frozen=True, kw_only=True):
     jitter: float = 0.0
 
 
+class OomKills(Input, frozen=True, kw_only=True):
+    """The attempt still runs, and the kernel has so far killed `count` of its processes for lack of memory."""
+
+    attempt: int
+    count: int
+    peak_bytes: int = 0
+
+
 class Destroyed(Input, frozen=True, kw_only=True):
     """The driver has removed everything that was left of the attempt."""
 
@@ -148,6 +156,7 @@ TaskInput = (
     | Recovered
     | Lost
     | Exited
+    | OomKills
     | Destroyed
     | RestartDue
     | ShutdownDelayOver

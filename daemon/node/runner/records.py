@@ -85,6 +85,8 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     paused: TaskHandle | None = None
     #: file number and offset at which the attempt's standard error begins; None: at the start of the log.
     stderr_start: tuple[int, int] | None = None
+    #: how many processes of the attempt are reported as killed for lack of memory.
+    oom_kills: int = 0
 
 
 class Round(Wire, frozen=True, kw_only=True):

@@ -66,6 +66,7 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     #: its restart takes the allocation off its routes first.
     serves_routes: bool = False
     has_own_routes: bool = False
+    fail_on_oom: bool = False
 
 
 class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -184,6 +185,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         serves_routes=leaves_with_group or (role == Role.MAIN and _has_routes(group)),
         has_own_routes=_has_routes(task),
         pre_stop_ns=min(task.pre_stop_ns, max_kill_timeout_ns),
+        fail_on_oom=task.fail_on_oom,
     )
 
 

@@ -191,7 +191,8 @@ class TaskCore:
         )
 
     def _start(self, now_ns: int) -> list[Effect]:
-        self._set_phase(Phase.STARTING, attempt=self.record.attempt + 1, handle=None, after=After.NOTHING)
+        attempt = self.record.attempt + 1
+        self._set_phase(Phase.STARTING, attempt=attempt, handle=None, after=After.NOTHING, oom_kills=0)
         if self.record.attempt == 1:
             self._add_event(task_events.setup(now_ns))
         return [self._launch()]
@@ -210,9 +211,15 @@ class TaskCore:
         record = self.record
         return not record.killed and (record.after == After.AGAIN or record.phase == Phase.RESTARTING)
 
+    @property
+    def _is_stopped_for_oom(self) -> bool:
+        return self.spec.fail_on_oom and self.record.oom_kills > 0
+
     def _begin_stop(self, now_ns: int) -> list[Effect]:
         self._set_phase(Phase.RESTARTING if self._is_restart_requested else Phase.STOPPING)
         why = self.record.kill_why
+        if not why and self._is_stopped_for_oom:
+            why = task_events.FAILS_ON_OOM
         self._add_event(task_events.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
         return [self._stop_effect()]
 
@@ -294,6 +301,19 @@ class TaskCore:
         self._set(after=After.FAILED)
         return self._wind_down(now_ns)
 
+    def _oom_kills(self, input: i.OomKills, now_ns: int) -> list[Effect]:
+        self._note_oom_kills(input.count, input.peak_bytes, now_ns)
+        if not self._is_stopped_for_oom or self.record.phase != Phase.RUNNING:
+            return []
+        # it might wait for its lost process for ever
+        self._set(after=After.FAILED)
+        return self._wind_down(now_ns)
+
+    def _note_oom_kills(self, count: int, peak_bytes: int, at_ns: int) -> None:
+        if count > self.record.oom_kills:
+            self._set(oom_kills=count)
+            self._add_event(task_events.oom_kill(at_ns, count, peak_bytes))
+
     def _exited(self, input: i.Exited, now_ns: int) -> list[Effect]:
         # A service task that a reboot has ended has not failed, whatever exit code the engine reports, and restarts.
         # A batch task may have done its work already, so its restart policy decides, further below.
@@ -303,7 +323,13 @@ class TaskCore:
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._is_restart_requested)
         stderr = input.stderr if is_failure else ""
-        self._add_event(task_events.terminated(at_ns, input.result, stderr, input.memory_limit_mb))
+        result = input.result
+        if self._is_stopped_for_oom:
+            # the kill has its event already, and it was the stop that ended the task
+            result = msgspec.structs.replace(result, oom_killed=False)
+        if not result.oom_killed:
+            self._note_oom_kills(result.oom_kills, result.memory_peak_bytes, at_ns)
+        self._add_event(task_events.terminated(at_ns, result, stderr, input.memory_limit_mb))
         successful = input.result.successful and self.record.after != After.FAILED
         return self._ended(input, now_ns, successful=successful, recoverable=True)
 
@@ -462,6 +488,7 @@ class TaskCore:
 
 _Move = Callable[[TaskCore, Any, int], list[Effect]]
 _T = TaskCore
+_ALIVE = (Phase.RUNNING, Phase.DELAYING, Phase.STOPPING, Phase.RESTARTING)
 
 #: the valid transitions. Kill and TakeDown are valid in every phase, and check the phase themselves.
 _MOVES: dict[tuple[Phase, type[i.Input]], _Move] = {
@@ -473,10 +500,12 @@ _MOVES: dict[tuple[Phase, type[i.Input]], _Move] = {
     (Phase.ABORTING, i.Aborted): _T._aborted,
     **{
         (phase, kind): move
-        for phase in (Phase.RUNNING, Phase.DELAYING, Phase.STOPPING, Phase.RESTARTING)
+        for phase in _ALIVE
         for kind, move in ((i.Exited, _T._exited), (i.Recovered, _T._recovered), (i.Lost, _T._lost))
     },
     (Phase.RUNNING, i.Fail): _T._fail,
+    # a measurement may arrive after the exit, whose result has the final count
+    **{(phase, i.OomKills): _T._oom_kills if phase in _ALIVE else _T._late_timer for phase in Phase},
     (Phase.ENDING, i.Destroyed): _T._destroyed,
     (Phase.BACKOFF, i.RestartDue): _T._restart_due,
     (Phase.DELAYING, i.ShutdownDelayOver): _T._delay_over,

@@ -7,8 +7,10 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.tasks import (
     CHECK_EVENTS,
+    CHILD_OOM,
     ENDED_AGENT,
     MEMORY_PEAK,
+    OOM_KILLS,
     OTHER_RESTARTS,
     REQUESTED,
     STDERR,
@@ -21,6 +23,7 @@ from plugins.driver import PROGRESS, ExitResult
 #: events kept for each task, and as many again about its checks.
 EVENTS_MAX = 10
 REBOOTED = "The machine was restarted; the task starts again"
+FAILS_ON_OOM = "one of its processes was killed for lack of memory, and it has fail_on_oom"
 
 
 def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
@@ -103,6 +106,11 @@ def driver_note(now_ns: int, message: str, details: dict[str, str] | None = None
     )
 
 
+def oom_kill(now_ns: int, kills: int, peak_bytes: int) -> TaskEvent:
+    """The task has outlived the kill of a process. `kills`: how many this run has had."""
+    return driver_note(now_ns, CHILD_OOM, {OOM_KILLS: str(kills), MEMORY_PEAK: str(peak_bytes)})
+
+
 def started(now_ns: int) -> TaskEvent:
     """The task is running."""
     return TaskEvent(type=EventType.STARTED, time_ns=now_ns, display_message="Task started")
@@ -117,7 +125,10 @@ def terminated(now_ns: int, result: ExitResult, stderr: str = "", memory_limit_m
     if result.signal:
         parts.append(f"Signal: {result.signal}")
     if result.oom_killed:
-        parts.append("the kernel killed it because it used more memory than its limit (OOM)")
+        if result.oom_kills and not (result.exit_code or result.signal):
+            parts.append(f"it exited with 0, but {FAILS_ON_OOM}")
+        else:
+            parts.append("the kernel killed it because it used more memory than its limit (OOM)")
         details["oom_killed"] = "true"
         peak_mb = result.memory_peak_bytes >> 20
         if peak_mb > 0:

@@ -20,7 +20,6 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.tasks import CHILD_OOM, MEMORY_PEAK
 from daemon.model.volume import source_of
 from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
@@ -34,7 +33,15 @@ from daemon.node.runner.patient_stop import stop_patiently
 from daemon.node.runner.specs import role_of, runs_for_ever
 from daemon.node.runner.taskconfig import Placed, Start, build, task_id
 from daemon.node.serve.logs import Place
-from plugins.driver import ConfigError, DriverError, ExitResult, TaskConfig, TaskHandle, TaskNotFound
+from plugins.driver import (
+    ConfigError,
+    DriverError,
+    ExitResult,
+    TaskConfig,
+    TaskHandle,
+    TaskNotFound,
+    TaskStats,
+)
 from plugins.signals import signal_text
 
 log = logging.getLogger("encamp.node")
@@ -207,13 +214,15 @@ class TaskRunner:
         driver = self.driver()
         id_ = self.id_of(attempt)
         self.hooks.poststart(Running(driver, id_, recovered=recovered))
-        self._deps.usage.begin(
-            id_, driver, self.context.placed(), self._name, is_new=not recovered, on_oom=self._note_oom
-        )
 
-    def _note_oom(self, peak_bytes: int) -> None:
-        event = task_events.driver_note(self._deps.now_ns(), CHILD_OOM, {MEMORY_PEAK: str(peak_bytes)})
-        self._post(i.Note(event=event))
+        def on_oom(stats: TaskStats) -> None:
+            self._post(
+                i.OomKills(attempt=attempt, count=stats.oom_kills, peak_bytes=stats.memory_max_usage_bytes)
+            )
+
+        self._deps.usage.begin(
+            id_, driver, self.context.placed(), self._name, is_new=not recovered, on_oom=on_oom
+        )
 
     async def _try_start(self, attempt: int, resumes: TaskHandle | None) -> i.Launched | i.LaunchFailed:
         """Run the prestart hooks, build the configuration, and call the driver."""
@@ -308,6 +317,8 @@ class TaskRunner:
             result = ExitResult(
                 error="it exited with 0, but the machine went down before the agent had seen that"
             )
+        if result.oom_kills and self.context.task.fail_on_oom:
+            result = replace(result, oom_killed=True)
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         self._deps.usage.end(self.id_of(attempt), result, max(0, ago_ns) / 1e9)
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0  # 0: just now

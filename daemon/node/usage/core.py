@@ -64,6 +64,8 @@ class Run:
         self.key = key
         self.size = size
         self.due_s = int(now_s) + 1
+        #: the count of OOM kills that the task's runner was told last.
+        self.told_oom_kills = 0
         self._started_s = now_s if is_new else float("-inf")
         self._read_s = now_s
         self._last = TaskStats(timestamp_ns=0) if is_new else None
@@ -76,8 +78,8 @@ class Run:
         interval_s = 1 if age_s < 20 else 5 if age_s < 120 else INTERVAL_S
         self.due_s = (int(now_s) // interval_s + 1) * interval_s
 
-    def read(self, stats: TaskStats, now_s: float, time: int, core_mhz: int, into: Unwritten) -> bool:
-        """Record the usage since the last reading. Returns whether a process was OOM-killed meanwhile."""
+    def read(self, stats: TaskStats, now_s: float, time: int, core_mhz: int, into: Unwritten) -> None:
+        """Record the usage since the last reading."""
         last, span_ns = self._last or stats, max(1.0, now_s - self._read_s) * 1e9
         seconds = round(span_ns / 1e9) if self._last else 0
         cpu = round(core_mhz * cores_used(last, stats, span_ns))
@@ -90,7 +92,6 @@ class Run:
         self._last, self._read_s = stats, now_s
         self._curve.extend((time, memory, peak))
         del self._curve[: -3 * _CURVE_MAX]
-        return stats.oom_kills > last.oom_kills
 
     def end(self, result: ExitResult, time: int, into: Unwritten) -> None:
         """Record the peak since the last reading, and the curve."""

@@ -41,14 +41,14 @@ _TICK_NS = 10_000_000
 
 
 class UsageRecorder:
-    """Without a file, it records nothing."""
+    """Without a file, it records nothing, and reads only those tasks in which it must notice an OOM kill."""
 
     def __init__(self, file: UsageFile | None, resources: Callable[[], NodeResources]) -> None:
         self._file = file
         self._resources = resources
         #: by the driver's id of the task.
         self._runs: dict[str, tuple[RemoteDriver, Run]] = {}
-        self._on_oom: dict[str, Callable[[int], None]] = {}
+        self._on_oom: dict[str, Callable[[TaskStats], None]] = {}
         self._unwritten: defaultdict[Key, Unwritten] = defaultdict(Unwritten)
         self._has_new_run = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -65,15 +65,16 @@ class UsageRecorder:
         name: str,
         *,
         is_new: bool,
-        on_oom: Callable[[int], None],
+        on_oom: Callable[[TaskStats], None],
     ) -> None:
-        """A task has started, or was recovered. `on_oom` gets its peak when it has survived the kill of a process."""
-        if self._file is None:
+        """A task has started, or was recovered. `on_oom` is called when it has survived the kill of a process."""
+        size = _size(placed, name, driver)
+        if self._file is None and not (size.memory_limit_mb or placed.task(name).fail_on_oom):
             return
         job, alloc = placed.job, placed.alloc
         ids = (job.parent_id, job.id) if job.parent_id else (job.id, "")
         key = Key(alloc.namespace, *ids, job.create_index, alloc.id, alloc.task_group, name)
-        self._runs[task_id] = driver, Run(key, _size(placed, name, driver), monotonic(), is_new=is_new)
+        self._runs[task_id] = driver, Run(key, size, monotonic(), is_new=is_new)
         self._on_oom[task_id] = on_oom
         self._has_new_run.set()
 
@@ -82,7 +83,8 @@ class UsageRecorder:
         if task_id in self._runs:
             _, run = self._runs.pop(task_id)
             del self._on_oom[task_id]
-            run.end(result, int(time() - ago_s), self._unwritten[run.key])
+            if self._file is not None:
+                run.end(result, int(time() - ago_s), self._unwritten[run.key])
 
     def add(self, key: Key, bucket: Bucket) -> None:
         """Record what another part of the agent has just measured."""
@@ -94,8 +96,11 @@ class UsageRecorder:
         node = Run(Key(), Bucket(), monotonic(), is_new=False)
         asking: dict[str, asyncio.Task[None]] = {}
         async with Scope("usage") as scope:
-            while self._file is not None:
+            while True:
                 self._has_new_run.clear()
+                if self._file is None and not self._runs:
+                    await self._has_new_run.wait()
+                    continue
                 now_s = monotonic()
                 due: dict[str, tuple[RemoteDriver, list[str]]] = {}
                 for task_id, (driver, run) in self._runs.items():
@@ -107,7 +112,8 @@ class UsageRecorder:
                         asking[name] = scope.spawn(self._read_tasks(driver, ids), name)
                 if node.due_s <= now_s:
                     node.plan(now_s)
-                    self._read_node(node)
+                    if self._file is not None:
+                        self._read_node(node)
                 next_s = min([node.due_s, *(run.due_s for _, run in self._runs.values())])
                 with suppress(TimeoutError):
                     async with asyncio.timeout(next_s - monotonic()):
@@ -129,9 +135,12 @@ class UsageRecorder:
         for task_id, stats in found.items():
             if task_id in self._runs:
                 _, run = self._runs[task_id]
+                if self._file is not None:
+                    run.read(stats, *now, self._unwritten[run.key])
                 # without memory, the task itself was killed, and its exit follows
-                if run.read(stats, *now, self._unwritten[run.key]) and stats.memory_rss_bytes:
-                    self._on_oom[task_id](stats.memory_max_usage_bytes)
+                if stats.oom_kills > run.told_oom_kills and stats.memory_rss_bytes:
+                    run.told_oom_kills = stats.oom_kills
+                    self._on_oom[task_id](stats)
 
     def _read_node(self, node: Run) -> None:
         total = self._resources()

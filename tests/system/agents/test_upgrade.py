@@ -328,3 +328,20 @@ def test_an_alert_outlasts_the_upgrade_and_no_old_server_widens_a_silence(
     upgrade.accepted("web", "server1", upgrade.new)
     wait_for("the recovery", lambda: "resolved" in told(), 90)
     assert told() == ["firing", "resolved"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [5])
+def test_fail_on_oom_is_never_dropped_by_an_old_server_or_node(upgrade: Upgrade) -> None:
+    cluster = upgrade.cluster
+    strict = {"task": "fail_on_oom = true", "count": 2}
+    for name in ("node1", "server1"):
+        upgrade.upgrade(cluster.members[name])
+    upgrade.accepted("plain", "server1", upgrade.new)
+    for server in ("server1", "server2"):
+        refused = upgrade.submit("strict", server, upgrade.new, **strict)
+        assert refused.returncode and "fail_on_oom" in refused.stderr, refused.stdout + refused.stderr
+    for name in ("server2", "server3"):
+        upgrade.upgrade(cluster.members[name])
+    upgrade.accepted("strict", "server1", upgrade.new, **strict)
+    assert upgrade.where("strict") == {"node1"}

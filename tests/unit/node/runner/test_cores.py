@@ -702,3 +702,44 @@ def test_pre_stop_keeps_its_deadline_across_agents_and_yields_to_a_forced_stop()
     run.now_s = 110
     assert [each.at_ns for each in run.task("web", i.Recovered(attempt=1))] == [109 * SECOND]
     assert kinds(run.step(i.Stop(reason="", force=True))) == [CancelTimer, StopTask]
+
+
+def oom_notes(script):
+    return [
+        event.details["oom_kills"]
+        for event in script.core.tasks["web"].record.state.events
+        if "oom_kills" in event.details
+    ]
+
+
+def running_batch_task(**spec):
+    policy = RestartPolicy(attempts=1, delay_ns=SECOND, mode="fail")
+    script = Script(TaskSpec(name="web", on_success=False, policy=policy, **spec))
+    script.begin()
+    script.launched("web")
+    return script
+
+
+def test_each_oom_kill_is_reported_once_and_leaves_the_outcome_alone():
+    script = running_batch_task()
+    # the second is from an agent that has restarted
+    for _ in range(2):
+        assert StopTask not in kinds(script.task("web", i.OomKills(attempt=1, count=1)))
+    script.exited("web", oom_kills=2)
+    script.task("web", i.OomKills(attempt=1, count=3))
+    script.destroyed("web")
+    assert oom_notes(script) == ["1", "2"]
+    assert script.phase("web") == Phase.DEAD and not script.core.tasks["web"].record.state.failed
+
+
+def test_with_fail_on_oom_a_kill_fails_only_its_own_attempt():
+    script = running_batch_task(fail_on_oom=True)
+    assert StopTask in kinds(script.task("web", i.OomKills(attempt=1, count=1)))
+    assert StopTask not in kinds(script.task("web", i.OomKills(attempt=1, count=2)))
+    script.over("web", 0)
+    assert script.phase("web") == Phase.BACKOFF
+    script.task("web", i.RestartDue())
+    script.launched("web")
+    assert StopTask not in kinds(script.task("web", i.OomKills(attempt=1, count=3)))
+    script.over("web", 0)
+    assert script.phase("web") == Phase.DEAD and not script.core.tasks["web"].record.state.failed

@@ -22,7 +22,8 @@ async def result_of(exit_code, events, directory):
             writer.write(events)
             await reader.read()
         else:
-            writer.write(OK + json.dumps({"State": {"ExitCode": exit_code, "OOMKilled": False}}).encode())
+            ended = {"ExitCode": exit_code, "OOMKilled": False, "FinishedAt": "2026-01-01T00:00:00Z"}
+            writer.write(OK + json.dumps({"State": ended}).encode())
         writer.close()
 
     logs = LogConfig(dir=str(directory))
@@ -43,8 +44,10 @@ async def result_of(exit_code, events, directory):
         pytest.param(137, FORBIDDEN, False, id="events are forbidden"),
         pytest.param(137, OK + b"{\n", False, id="a broken stream"),
         pytest.param(143, OOM_EVENT, False, id="another signal"),
+        pytest.param(0, OOM_EVENT, False, id="a child was killed"),
     ],
 )
 async def test_an_oom_event_after_the_exit_explains_a_kill(exit_code, events, is_oom, tmp_path):
     result = await result_of(exit_code, events, tmp_path)
     assert (result.exit_code, result.oom_killed) == (exit_code, is_oom)
+    assert result.oom_kills == (events == OOM_EVENT)
