@@ -196,7 +196,7 @@ class DockerDriver(Driver):
         if path and self.settings.volumes.allowed_paths:
             found[IDENTITIES_ATTRIBUTE] = await self._identities.current()
         if obstacle:
-            return Fingerprint(attributes=found, health="unhealthy", description=obstacle)
+            return Fingerprint(health="unhealthy", description=obstacle)
         return Fingerprint(attributes=found, description="Healthy")
 
     async def _mount_obstacle(self, info: dict[str, Any]) -> str:
