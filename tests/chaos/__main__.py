@@ -42,7 +42,7 @@ def main() -> int:
     parser.add_argument("--s3", action="store_true")
     parser.add_argument("--firewall", choices=list(FIREWALLS), default="")
     parser.add_argument("--engine", choices=list(engines.ENGINES), default=engines.DEFAULT.name)
-    parser.add_argument("--networkd", choices=["0", "1"], default="0")
+    parser.add_argument("--networkd", choices=["0", "1"], default="1")
     parser.add_argument("--out", type=lambda text: Path(text).absolute())
     parser.add_argument("--cache", type=Path, required=True)
     options = parser.parse_args()

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import NamedTuple
 
 import psutil
@@ -12,7 +15,7 @@ from tests.chaos import network, operations
 from tests.chaos.checks import ALERT_S
 from tests.chaos.cluster import COUNTS, TASKS, Cluster
 from tests.chaos.machine import Machine
-from tests.chaos.programs import Failure, at_once, pause, retry
+from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, run, wait_until
 from tests.chaos.timeline import FAILOVER_S, JOBS
 from tests.support.disks import Disk
 
@@ -24,6 +27,8 @@ LONG_S = ALERT_S + 30
 _GRACE_S = 50
 #: to replace or avoid a process that hangs.
 _HUNG_S = 30
+#: for an agent to restore what another program has removed from the network of its tasks.
+_REPAIR_S = 15
 
 # ---- processes ----
 
@@ -225,6 +230,65 @@ def changed_address(cluster: Cluster) -> None:
         machine.set_private_address(other)
         pause(LONG_S)
         machine.set_private_address(machine.private_address)
+
+
+# ---- the network of the tasks on one machine ----
+
+#: what another program removes -> the command. `$task` runs one in the task's network, whose link there is `$link`,
+#: and `$port` on the bridge.
+_DAMAGES = {
+    "the port's place in the bridge": "ip link set $port nomaster",
+    "the port's carrier": "ip link set $port down",
+    "the task's link": "ip link delete $port",
+    "the task's address": "$task ip -4 address flush dev $link",
+    "the task's default route": "$task ip route delete default",
+    "the bridge's address": "ip -4 address flush dev encamp",
+    "the bridge's route": "ip -4 route flush dev encamp",
+    "the bridge": "ip link delete encamp",
+    "IP forwarding": "sysctl net.ipv4.ip_forward=0",
+    "the rules for mapped ports": "nft flush chain ip encamp-nat incoming",
+    "the table of rules": "nft delete table ip encamp-nat",
+    "the bridge's rules in the firewall": (
+        "iptables -S FORWARD | sed -n '/ encamp /s/^-A/iptables -D/p' | sh -e"
+    ),
+}
+
+
+def restart_networkd(cluster: Cluster) -> None:
+    """As an upgrade of systemd or `netplan apply` does."""
+    with cluster.fault("restart-networkd", disturbs=_ROUTED, failover_s=_REPAIR_S):
+        at_once(lambda machine: machine.run("systemctl", "try-restart", "systemd-networkd"), cluster.machines)
+        pause(2 * _REPAIR_S)
+
+
+def break_network(cluster: Cluster) -> None:
+    """One part after the other is removed from the network of a task, each once the jobs serve again."""
+    job = "notes" if cluster.target == "notes" else "db"
+    for part, command in _DAMAGES.items():
+        machine = cluster.host_of(job)
+        variables = _links_of(machine, job)
+        with cluster.fault("break-network", disturbs=_ROUTED, failover_s=_REPAIR_S):
+            cluster.timeline.remark(f"{machine.name} loses {part}")
+            machine.shell(f"{variables}; {command}")
+            pause(_REPAIR_S + 5)
+            # the next fault would excuse the requests that still fail
+            if not wait_until(cluster.is_whole, FAILOVER_S):
+                return
+
+
+def _links_of(machine: Machine, job: str) -> str:
+    """The shell variables of `_DAMAGES`. Raises: Failure."""
+    processes = machine.processes(TASKS[job])
+    if not processes:
+        raise Refusal(f"{job} has left {machine.name}")
+    in_task = ("nsenter", "--net", f"--target={processes[0].pid}")
+    [route] = json.loads(run(*in_task, "ip", "-json", "route", "show", "default"))
+    [link] = json.loads(run(*in_task, "ip", "-json", "link", "show", route["dev"]))
+    ports = json.loads(machine.run("ip", "-json", "link", "show", "master", "encamp"))
+    [port] = (port for port in ports if port["ifindex"] == link["link_index"])
+    # its process ids in the sandbox, on the machine, and in the task
+    pids = re.search(r"NSpid:(.*)", Path(f"/proc/{processes[0].pid}/status").read_text())[1].split()
+    return f"task='nsenter --net --target={pids[1]}' link={link['ifname']} port={port['ifname']}"
 
 
 # ---- what a task needs to start ----

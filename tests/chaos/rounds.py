@@ -47,6 +47,8 @@ FAULTS = {
     **_actions("machines", faults.power_loss, faults.blackout, faults.full_disk, faults.full_data_disk),
     **_actions("machines", faults.partition, faults.broken_link, faults.lost_quorum, faults.changed_address),
     **_actions("machines", faults.missing_disk, faults.purged_variable, faults.hanging_prestart),
+    **_actions("machines", faults.restart_networkd),
+    **_actions("machines nodes db notes", faults.break_network),
     **_actions("machines db", faults.power_loss_after_move),
     **_actions("machines nodes shop restarts", faults.drain_beside_hung),
 }
