@@ -118,6 +118,21 @@ def candidates(explicit: str | None, environment: Mapping[str, str]) -> Iterator
     yield Address("tcp", f"127.0.0.1:{DEFAULT_PORT}")
 
 
+def forbidden_socket(explicit: str | None, environment: Mapping[str, str]) -> str:
+    """The socket that a command would use if this user were allowed to open it; "" if there is none."""
+    named = explicit or environment.get("ENCAMP_ADDR")
+    address = parse_address(named) if named else Address("ipc", _SYSTEMS)
+    if address.transport != "ipc":
+        return ""
+    try:
+        os.stat(address.target)
+    except PermissionError:
+        return address.target
+    except OSError:
+        return ""
+    return "" if os.access(address.target, os.R_OK | os.W_OK) else address.target
+
+
 def _usable(path: str, *, is_systems: bool) -> bool:
     """True for a socket that we may open and that belongs to us, to root, or to the machine's service.
 

@@ -17,7 +17,7 @@ from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
-from daemon.rpc.address import Address, candidates, default_socket
+from daemon.rpc.address import Address, candidates, default_socket, forbidden_socket
 from daemon.rpc.frames import (
     STREAM_CREDIT,
     Header,
@@ -186,16 +186,26 @@ class Connection(Calls):
                 if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
                     connection.others = others(target.target)
                 return connection
-        if refused is not None:
+        forbidden = forbidden_socket(address, environment)
+        # without a key, a server's port refuses everybody; the socket is the way in
+        if refused is not None and (key_file or not forbidden):
             raise refused
+        is_named = bool(address or environment.get("ENCAMP_ADDR"))
+        own_agents = [] if is_named else live_sockets(default_socket(environment))
+        if forbidden and not own_agents:
+            kind = Unavailable if refused is None else PermissionDenied
+            raise kind(
+                f"you may not open the agent's socket {forbidden}: use sudo. To work without it, import the "
+                "invitation that `sudo encamp cluster invite NAME` prints on a server"
+            )
         tried = " or ".join(str(target) for target in targets)
-        if address or environment.get("ENCAMP_ADDR"):
+        if is_named:
             raise Unavailable(
                 f"no agent responds at {tried}: check that it runs and can be reached, or name another server "
                 "with -address or ENCAMP_ADDR"
             )
-        if here := live_sockets(default_socket(environment)):
-            found = " or ".join(f"`-address ipc://{path}`" for path in here)
+        if own_agents:
+            found = " or ".join(f"`-address ipc://{path}`" for path in own_agents)
             raise Unavailable(
                 f"no agent responds at {tried}, but you have other agents running on this machine: use {found}"
             )
