@@ -108,3 +108,21 @@ def check(condition: bool, what: str, **facts: Any) -> None:
     if not condition:
         listed = ", ".join(f"{key}={value!r}" for key, value in facts.items())
         raise InvariantBroken(f"{what} ({listed})" if listed else what, **facts)
+
+
+def index_conflict(job_id: str, expected: int | None, current: int) -> Conflict | None:
+    """The error for a submission that expects another modify index. `current` is 0 if the job does not exist."""
+    if expected is None or expected == current:
+        return None
+    # programs match on these words
+    if not current:
+        what = "job does not exist"
+    elif expected:
+        what = f"job exists with conflicting job modify index: {current}"
+    else:
+        what = "job already exists"
+    return Conflict(
+        f"Enforcing job modify index {expected}: {what} (job {job_id}); check the current job, then try again",
+        job_id=job_id,
+        job_modify_index=current,
+    )

@@ -16,7 +16,7 @@ from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import plan as view
-from daemon.model.errors import Conflict
+from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.job import Job, TaskGroup
 
 if TYPE_CHECKING:
@@ -74,10 +74,13 @@ def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
     """What `job run` would write before it submits a Compose file, each with the action."""
     from daemon.cli.apply.resources import needed
     from daemon.cli.compose.local_engine import require_settings, warn_of_docker_volumes
+    from daemon.cli.compose.updates import require_admission
 
     try:
         require_settings(session, job, needs)
-    except Conflict as refusal:
+        # the plan lacks the volumes that do not exist yet
+        require_admission(session, job)
+    except (Conflict, PermissionDenied) as refusal:
         session.console.note(f"`job run` would fail: {refusal.message}")
     warn_of_docker_volumes(session, needs)
     return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]

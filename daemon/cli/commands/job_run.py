@@ -126,6 +126,9 @@ def run(
             adoption.confirm(yes=yes)
             return adoption.run(source, lambda each: _submit(session, each, source, **wishes), build=build)
         if needs is not None:
+            from daemon.cli.compose.updates import require_admission
+
+            require_admission(session, job, wishes["check_index"])
             job, source = _prepare_project(session, job, source, needs, build=build, prefer=prefer or "")
         return _submit(session, job, source, **wishes)
 

@@ -23,9 +23,18 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import (
+    UNKNOWN_METHOD,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+    Unavailable,
+    index_conflict,
+)
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import Network
+
+_ADMISSION_S = 30.0
 
 
 def deployed(session: Session, namespace: str, name: str) -> Deployed:
@@ -63,6 +72,21 @@ def deployed(session: Session, namespace: str, name: str) -> Deployed:
         mounted_at={each.name: each.mounted_at for each in records if not each.copy_of},
         find_node=partial(node_with, session, namespace),
     )
+
+
+def require_admission(session: Session, job: Job, check_index: int | None = None) -> None:
+    """Raises what the servers would refuse the job for. Call it before anything is created or changed for the job."""
+    try:
+        answer = session.call(
+            JOB_PLAN, job=job, only_diff=True, namespace=job.namespace, timeout_s=_ADMISSION_S
+        )
+    except PermissionDenied as error:
+        # a token may have register-job without plan-job; then only the submission can tell
+        if error.details.get("capability") == "plan-job":
+            return
+        raise
+    if conflict := index_conflict(job.id, check_index, answer.job_modify_index):
+        raise conflict
 
 
 def with_revisions(job: Job, marked: Job) -> Job:

@@ -97,12 +97,20 @@ def _is_isolated(state: State, request: Any, call: Call) -> bool:
 
 def require_volumes(job: Job, call: Call) -> None:
     """Raises PermissionDenied, unless the caller may mount the job's volumes as it asks, and run its CSI plugins."""
+    for capability, name in volume_capabilities(job):
+        call.require(capability, name)
+
+
+def volume_capabilities(job: Job) -> list[tuple[str, str]]:
+    """What the submitter of a job needs for its volumes, each with the namespace or the volume that it is about."""
+    capabilities = []
     for group in job.task_groups:
         for volume in group.volumes.values():
             if volume.type == "csi":
-                call.require("csi-mount-volume", job.namespace)
+                capabilities.append(("csi-mount-volume", job.namespace))
             may_get_host_volume = volume.type != "csi" or volume.source not in job.denied_host_volumes
             if may_get_host_volume:
-                call.require(volume.mount_capability, volume.source)
+                capabilities.append((volume.mount_capability, volume.source))
         if group.csi_plugin_ids:
-            call.require("csi-register-plugin", job.namespace)
+            capabilities.append(("csi-register-plugin", job.namespace))
+    return list(dict.fromkeys(capabilities))

@@ -86,6 +86,7 @@ ADMISSION_STEPS: tuple[Change | Check | Guard | Warn, ...] = (
     Warn(consul_advice.warn_of_missing_consul),
     Warn(address_advice.warn_of_closed_networks),
     Warn(variables.warn_of_unreadable_variables),
+    Warn(volumes.warn_of_mount_rights, (Purpose.PLAN,)),
     Warn(csi.warn_of_host_volumes),
     Warn(place_steps.warn_of_memory_beyond_quota),
     Warn(ingress.warn_of_routes),

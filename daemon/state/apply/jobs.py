@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import is_to_retry
 from daemon.model.enums import DesiredStatus, EvalStatus, JobStatus
-from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
+from daemon.model.errors import EncampError, InvalidInput, NotFound, index_conflict
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.rollout import Phase
@@ -187,22 +187,8 @@ def purge_job(draft: Draft, job: Job, *, keeps_history: bool = False) -> None:
 
 def _refusal(stored: Job | None, command: JobRegister) -> EncampError | None:
     job = command.job
-    expected = command.enforce_index
-    current = stored.job_modify_index if stored else 0
-    if expected is not None and expected != current:
-        # programs match on these words
-        what = "job does not exist"
-        if stored:
-            what = (
-                f"job exists with conflicting job modify index: {current}"
-                if expected
-                else "job already exists"
-            )
-        return Conflict(
-            f"Enforcing job modify index {expected}: {what} (job {job.id}); check the current job, then try again",
-            job_id=job.id,
-            job_modify_index=current,
-        )
+    if conflict := index_conflict(job.id, command.enforce_index, stored.job_modify_index if stored else 0):
+        return conflict
     return None if stored is None else changed_kind(stored, job)
 
 

@@ -2,15 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from daemon.api.rights import needed
 from daemon.model.errors import InvalidInput
 from daemon.model.seeds import hidden_data, switched_volume
-from daemon.server.auth.authorize import require_volumes
+from daemon.server.auth.authorize import require_volumes, volume_capabilities
 from daemon.server.submission import Submission
 
 
 def require_mount_rights(submission: Submission) -> None:
     """Check that the submitter may mount the job's volumes. Raises: PermissionDenied."""
     require_volumes(submission.job, submission.call)
+
+
+def warn_of_mount_rights(submission: Submission) -> Iterator[str]:
+    """A plan is not refused for them, because another token may submit the job."""
+    if not submission.call.rights.has("register-job", submission.job.namespace):
+        return
+    for capability, name in volume_capabilities(submission.job):
+        if not submission.call.rights.has(capability, name):
+            yield f"`job run` with this token would be refused: it needs {needed(capability, name)}"
 
 
 def require_data_after_update(submission: Submission) -> None:
