@@ -22,6 +22,7 @@ from daemon.cli.commands import install_service
 from daemon.cli.confirm import confirm_plan
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
+from daemon.cli.installer import command_links
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
@@ -36,7 +37,6 @@ from plugins import memory_files, mounts
 from plugins.cgroups.detect import SLICE
 from plugins.folder import Folder
 
-_COMMAND = Path("/usr/local/bin/encamp")
 _POLL_S = 0.5
 _KEY_FILES = ("cluster.key", "node.key", "operator.key")
 #: the folders of a data_dir in which the agent mounts something.
@@ -321,8 +321,9 @@ def _installation() -> Path | None:
 
 
 def _remove_program(prefix: Path) -> None:
-    if _COMMAND.is_symlink() and _COMMAND.resolve().is_relative_to(prefix):
-        _COMMAND.unlink()
+    for path in (command_links.USUAL, command_links.FOR_SUDO):
+        if path.is_symlink() and path.resolve().is_relative_to(prefix):
+            path.unlink()
     for link in [each for each in prefix.iterdir() if each.is_symlink()]:
         if link.resolve().is_relative_to(prefix / "versions"):
             link.unlink()

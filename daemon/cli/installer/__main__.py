@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from daemon.cli.installer import packages
+from daemon.cli.installer import command_links, packages
 from daemon.cli.installer.rules import Release
 from daemon.cli.installer.service import Service
 from daemon.cli.installer.steps import Installer
@@ -36,9 +36,9 @@ FORMATS = {
 def main(build: str, prefix: Path, force: bool, wait: int) -> None:
     unpacked = Path(sys.prefix)
     release = Release(__version__, build, FORMATS, tuple(packages.installed(unpacked)))
-    on_path = Path("/usr/local/bin/encamp") if prefix == Path("/opt/encamp") else None
+    links = command_links.wanted() if prefix == Path("/opt/encamp") else []
     try:
-        Installer(Versions(prefix), Service(), on_path, force, wait).install(unpacked, release)
+        Installer(Versions(prefix), Service(), links, force, wait).install(unpacked, release)
     except EncampError as error:
         raise click.ClickException(error.message) from None
     except OSError as error:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,8 +26,8 @@ class Installer:
 
     versions: Versions
     service: Service
-    #: where the command is linked into the PATH; None: nowhere.
-    on_path: Path | None
+    #: where the command is linked into the PATH.
+    links: Sequence[Path]
     force: bool
     wait_s: float
 
@@ -84,14 +86,23 @@ class Installer:
         return bool(program) and Path(program).resolve().is_relative_to(self.versions.prefix.resolve())
 
     def _link_command(self) -> None:
-        path, command = self.on_path, self.versions.command
-        if path is None:
+        command = self.versions.command
+        if not self.links:
             echo(f"The command is {command}; link it into a directory of your PATH")
-        elif path.exists() and not path.resolve().is_relative_to(self.versions.prefix.resolve()):
-            echo(f"Warning: {path} is another installation. To replace it: ln -sf {command} {path}", err=True)
-        else:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            link(path, command)
+        for path in self.links:
+            if path.exists() and not path.resolve().is_relative_to(self.versions.prefix.resolve()):
+                echo(
+                    f"Warning: {path} is another installation. To replace it: ln -sf {command} {path}",
+                    err=True,
+                )
+                continue
+            try:
+                path.parent.mkdir(parents=True, exist_ok=True)
+                link(path, command)
+            except OSError as error:
+                if error.errno != errno.EROFS:
+                    raise
+                echo(f"Warning: {path.parent} is read-only. If encamp is not found, run {command}", err=True)
 
     def _upgrade_agent(self, new: Installed) -> None:
         if self._owns_service():

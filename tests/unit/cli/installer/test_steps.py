@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from daemon.cli.installer import command_links
 from daemon.cli.installer.rules import Outcome, Release, Unit
 from daemon.cli.installer.steps import Installer
 from daemon.cli.installer.versions import Versions
@@ -53,7 +54,7 @@ class Machine:
         (unpacked / "bin/python").write_text(PYTHON.replace("FAILS", fails))
         (unpacked / "bin/python").chmod(0o755)
         release = Release(version, build or version, {"feature level": level}, ("bundled", "encamp"))
-        Installer(Versions(self.prefix), self, self.on_path, force, 1).install(unpacked, release)
+        Installer(Versions(self.prefix), self, [self.on_path], force, 1).install(unpacked, release)
 
     def fails(self, message, version, **options):
         with pytest.raises(EncampError, match=message):
@@ -250,3 +251,19 @@ def test_a_retry_carries_over_a_package_that_was_upgraded_since_the_rollback(mac
 def test_a_moved_installation_is_refused(machine):
     machine.prefix = machine.prefix.rename(machine.prefix.with_name("moved"))
     machine.fails("was moved", "1")
+
+
+@pytest.mark.parametrize(
+    ("sudo", "own_path", "folders"),
+    [
+        ("echo /usr/local/sbin:/usr/local/bin:/usr/bin", "/usr/bin", ["/usr/local/bin"]),
+        ("echo /sbin:/bin:/usr/sbin:/usr/bin", "/usr/local/bin", ["/usr/local/bin", "/usr/bin"]),
+        ("exit 1", "/usr/local/bin/", ["/usr/local/bin"]),
+        ("exit 1", "/usr/bin", ["/usr/local/bin", "/usr/bin"]),
+    ],
+)
+def test_the_command_is_linked_where_sudo_searches(tmp_path, monkeypatch, sudo, own_path, folders):
+    (tmp_path / "sudo").write_text(f"#!/bin/sh\n{sudo}\n")
+    (tmp_path / "sudo").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{own_path}")
+    assert [str(path.parent) for path in command_links.wanted()] == folders
