@@ -19,6 +19,8 @@ from typing import ClassVar, Final
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeContext, ProbeResult
 from plugins.fingerprint.files import cpu_list, number_of, override, text_of
 
+#: the source of the frequency, and its value, if the kernel tells none.
+ASSUMED: Final = "assumed"
 ASSUMED_MHZ: Final = 1000
 #: a lower value is the frequency of a timer and not of a core; a higher one has the wrong unit.
 SANE_MHZ: Final = range(400, 10_000)
@@ -106,7 +108,7 @@ def _clocks(root: Path, info: list[dict[str, str]], cores: set[int]) -> tuple[di
     for source, clocks in sources.items():
         if all(clocks.get(core, 0) in SANE_MHZ for core in cores):
             return {core: clocks[core] for core in cores}, source
-    return dict.fromkeys(cores, ASSUMED_MHZ), "assumed"
+    return dict.fromkeys(cores, ASSUMED_MHZ), ASSUMED
 
 
 def _khz(root: Path, core: int, name: str) -> int:

@@ -13,6 +13,7 @@ from daemon.node.host.firewalls import Firewalld, Traffic, Ufw
 from daemon.node.network.firewall import IPTABLES_INPUT
 from daemon.template.sources import Interface
 from plugins.cgroups.detect import ENABLE_MEMORY
+from plugins.fingerprint.cpu import ASSUMED_MHZ
 
 
 @dataclass(frozen=True)
@@ -31,6 +32,8 @@ class Host:
     needs_forwarding: bool = False
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
+    #: the kernel does not tell the frequency of the cores, and the configuration does not either.
+    assumes_cpu_frequency: bool = False
     #: what is wrong with encamp's own files and libraries.
     damage: str = ""
 
@@ -70,6 +73,12 @@ def notes(host: Host, config: AgentConfig) -> Iterator[HostNote]:
         yield HostNote(
             text="the memory cgroup is off, so exec and java cannot run, and containers get no memory limit",
             advice=f"To turn it on, {ENABLE_MEMORY}.",
+        )
+    if host.assumes_cpu_frequency:
+        yield HostNote(
+            text=f"the kernel does not tell the CPU's frequency, so each core counts as only {ASSUMED_MHZ:,} MHz",
+            advice="To fit more work, set `client.cpu_total_compute` to the number of cores times their MHz, and "
+            "restart the agent.",
         )
     if host.enforces_selinux:
         yield HostNote(

@@ -17,6 +17,8 @@ from daemon.node.network.blockage import dns_blocker
 from daemon.node.network.plan import Bridge, conflict
 from plugins.cgroups.detect import find_machine
 from plugins.damage import damage
+from plugins.fingerprint.base import ProbeContext
+from plugins.fingerprint.cpu import ASSUMED, CpuProbe
 from plugins.fingerprint.files import text_of
 
 
@@ -34,9 +36,14 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         needs_forwarding=bool(shutil.which("podman")) or any(Path(config.client.cni_config_dir).glob("*")),
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         damage=damage(),
+        assumes_cpu_frequency=not config.client.cpu_total_compute and _is_frequency_unknown(),
         enforces_selinux=text_of(Path("/sys/fs/selinux/enforce")).strip() == "1",
     )
     return list(notes(host, config))
+
+
+def _is_frequency_unknown() -> bool:
+    return CpuProbe().probe(ProbeContext(data_dir=Path())).attributes["cpu.frequency.source"] == ASSUMED
 
 
 def _firewall(interfaces: list[str]) -> Ufw | Firewalld | None:

@@ -1,10 +1,12 @@
 """What a machine is told about its firewall. `make chaos FIREWALL=` follows this advice with the real programs."""
 
 import random
+from functools import partial
 
 import pytest
 
 from daemon.config.settings import AgentConfig, ClientSettings, IngressNodeSettings
+from daemon.node.host import examine
 from daemon.node.host.advice import Host, notes
 from daemon.node.host.firewalls import Firewalld, Ufw
 from daemon.node.network.firewall import denies_bridge
@@ -109,3 +111,17 @@ def test_podman_needs_a_route_rule_under_ufw(rule):
     host = Host([WAN, LAN], LAN, Ufw.read(f"{UFW}-P FORWARD DROP\n{rule}"), needs_forwarding=True)
     printed = {command for note in notes(host, CONFIG) for command in note.commands}
     assert ("ufw route allow in on lan from 10.0.0.0/24" in printed) is (not rule)
+
+
+@pytest.mark.parametrize(
+    ("cpuinfo", "total_mhz", "has_note"),
+    [("BogoMIPS : 50.00", 0, True), ("BogoMIPS : 50.00", 6000, False), ("cpu MHz : 2400", 0, False)],
+)
+def test_a_machine_whose_frequency_is_assumed_is_told_how_to_set_it(
+    tmp_path, monkeypatch, cpuinfo, total_mhz, has_note
+):
+    (tmp_path / "cpuinfo").write_text(f"processor : 0\n{cpuinfo}\n")
+    monkeypatch.setattr(examine, "ProbeContext", partial(examine.ProbeContext, proc=tmp_path, sys=tmp_path))
+    config = AgentConfig(client=ClientSettings(enabled=True, cpu_total_compute=total_mhz))
+    advice = [note.advice for note in examine.examine(config, "127.0.0.1")]
+    assert any("cpu_total_compute" in text for text in advice) is has_note
