@@ -125,6 +125,7 @@ _TRAEFIK = "labels:\n- traefik.enable=true\n- traefik.http.services.s.loadbalanc
         (one("volumes: ['/run/docker.sock:/s']").replace("app:1", "traefik:v2.11"), "Traefik 3.4"),
         (one("deploy: {placement: {constraints: [node.role == manager]}}"), "node.role has no effect"),
         (one("deploy: {update_config: {order: start-first}}"), "uses stop-first"),
+        (one("platform: linux/amd64"), "only on nodes with the architecture amd64"),
         (one("pull_policy: daily"), "treated as always"),
         (one("", "--- compose.override.yml\n"), "compose.override.yml is not read"),
         (one("", "--- .env\nCOMPOSE_FILE=compose.yaml:more.yaml\n"), "more.yaml is not read"),
