@@ -15,6 +15,7 @@ import zipfile
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from importlib.metadata import PathDistribution, entry_points, version
+from importlib.util import find_spec
 from pathlib import Path
 
 import msgspec
@@ -44,6 +45,11 @@ exec "${plugin%/share/encamp/plugins/*}/bin/python3" -P "$plugin/.scripts/${scri
 
 def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packages.Manifest]:
     """Returns the package's name too. Raises: Conflict, InvalidInput."""
+    if find_spec("pip") is None:
+        raise Conflict(
+            f"plugins are installed with pip, which this Python lacks. Run `uv pip install --python {sys.executable} "
+            f"pip` or `{sys.executable} -m ensurepip`, and try again"
+        )
     with _workplace() as work:
         staged = work / "new"
         _run_pip(_clean_source(requirement, work), wheel_folders, staged)

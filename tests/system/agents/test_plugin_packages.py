@@ -244,3 +244,11 @@ def test_what_pip_has_damaged_is_named_and_repaired(tmp_path):
     assert list(packages.repair(tmp_path / "intact", tmp_path / "used"))
     assert [(site / name).read_text() for name in ("daemon/__init__.py", "library.py")] == ["ours", "new"]
     assert damage(site) == ""
+
+
+def test_a_python_without_pip_is_told_how_to_get_it(tmp_path):
+    # as in the environments that uv makes
+    script = "import sys; sys.modules['pip'] = None; from daemon.cli.main import main; sys.exit(main())"
+    words = [sys.executable, "-c", script, "plugin", "install", wheel(tmp_path, "plugin", "1", {})]
+    done = subprocess.run(words, capture_output=True, text=True)
+    assert done.returncode == 1 and "-m ensurepip" in done.stderr, done
