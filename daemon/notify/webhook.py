@@ -16,6 +16,12 @@ from daemon.notify.attempt import BODY_BYTES, FINAL_STATUSES, Attempt, retry_aft
 from daemon.notify.outcome import Outcome
 from plugins.tls import client_context
 
+#: healthchecks.io responds with the status 200 also to a ping that it does not record, and says so in the body.
+_IGNORED_PINGS = {
+    b"OK (not found)": "the monitoring service does not know this check; it was deleted, or the URL is wrong",
+    b"OK (rate limited)": "the monitoring service has ignored the call, because this check gets too many",
+}
+
 
 class Webhook(Attempt):
     """Needs only the standard library, since a heartbeat runs every minute."""
@@ -23,6 +29,7 @@ class Webhook(Attempt):
     def __init__(self, order: dict[str, Any]) -> None:
         super().__init__(order)
         self._refusal: HTTPResponse | None = None
+        self._is_accepted = False
         # without the handler for redirects, which would drop the body and report success
         self._opener = urllib.request.OpenerDirector()
         self._opener.add_handler(urllib.request.ProxyHandler())
@@ -33,12 +40,15 @@ class Webhook(Attempt):
         """One request."""
         with self._opener.open(self._request()) as response:
             if 200 <= response.status < 300:
-                return Outcome()
+                self._is_accepted = True
+                return Outcome() if "payload" in self.order else _of_heartbeat(response.read1(BODY_BYTES))
             self._refusal = response
             return self._refused(response, response.read(BODY_BYTES))
 
     def interrupted(self, cause: str) -> Outcome:
-        """A refusal counts even if its body does not arrive."""
+        """The status counts even if the body does not arrive."""
+        if self._is_accepted:
+            return Outcome()
         return Outcome(cause) if self._refusal is None else self._refused(self._refusal, b"")
 
     def _refused(self, response: HTTPResponse, body: bytes) -> Outcome:
@@ -65,3 +75,7 @@ class Webhook(Attempt):
                 self.redactor.hide(signature)
                 headers["X-Encamp-Signature"] = f"sha256={signature}"
         return urllib.request.Request(parts._replace(netloc=host).geturl(), body, headers)  # noqa: S310
+
+
+def _of_heartbeat(body: bytes) -> Outcome:
+    return Outcome(_IGNORED_PINGS.get(body.strip(), ""))
