@@ -13,7 +13,7 @@ import signal
 import socket
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin, urlsplit
@@ -117,12 +117,29 @@ def check(asked: Json) -> Json:
 
 
 def _client(asked: Json, result: Json) -> ClientV2:
-    from acme import messages
+    from acme import errors, messages
     from acme.client import ClientNetwork, ClientV2
-    from josepy import b64, jwa, jwk
+    from cryptography import x509
+    from josepy import b64, json_util, jwa, jwk
+
+    class Renewal(messages.NewOrder):
+        """The library lacks this field of RFC 9773."""
+
+        replaces: str = json_util.field("replaces")
 
     class Network(ClientNetwork):
         def post(self, *args: Any, **kwargs: Any) -> Any:
+            """Name the certificate that an order replaces. Without that, it counts against the rate limits."""
+            url, body, *others = args
+            replaced = asked.get("replaces")
+            if isinstance(body, messages.NewOrder) and replaced and "renewalInfo" in directory.to_json():
+                # it is refused if an earlier order has replaced the certificate, or another account has ordered that
+                with suppress(messages.Error, errors.ConflictError, x509.ExtensionNotFound):
+                    renewal = Renewal(identifiers=body.identifiers, replaces=_certificate_id(replaced))
+                    return self._post(url, renewal, *others, **kwargs)
+            return self._post(*args, **kwargs)
+
+        def _post(self, *args: Any, **kwargs: Any) -> Any:
             """The library retries a stale nonce only once."""
             try:
                 return super().post(*args, **kwargs)
@@ -145,7 +162,20 @@ def _client(asked: Json, result: Json) -> ClientV2:
     result["thumbprint"] = b64.b64encode(key.thumbprint()).decode()
     network = Network(key, alg=jwa.ES256, verify_ssl=roots, user_agent="encamp", timeout=_REQUEST_S)
     network.session.hooks["response"].append(note_limit)
-    return ClientV2(ClientV2.get_directory(asked["directory"], network), network)
+    directory = ClientV2.get_directory(asked["directory"], network)
+    return ClientV2(directory, network)
+
+
+def _certificate_id(chain: str) -> str:
+    """RFC 9773, section 4.1: the key identifier of the issuer, and the serial number as DER encodes it."""
+    from cryptography import x509
+    from josepy import b64
+
+    certificate = x509.load_pem_x509_certificate(chain.encode())
+    issuer = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
+    serial = certificate.serial_number
+    parts = issuer.key_identifier or b"", serial.to_bytes(serial.bit_length() // 8 + 1)
+    return ".".join(b64.b64encode(part).decode() for part in parts)
 
 
 def _sign_in(client: ClientV2, email: str) -> None:

@@ -3,6 +3,7 @@
 A proxy on the loopback interface plays every https host itself, and forwards nothing.
 """
 
+import base64
 import json
 import os
 import socket
@@ -85,7 +86,7 @@ class Host(Handler):
         self.server.pages[self.path.partition("?")[0]] = answer
         super().do_GET()
 
-    do_POST = do_PUT = do_GET
+    do_POST = do_PUT = do_HEAD = do_GET
 
 
 @pytest.fixture(scope="module")
@@ -386,3 +387,49 @@ async def test_a_slow_start_takes_none_of_the_receivers_time(mail, tmp_path, mon
     assert (await sender.send({"url": url})).problem == ""
     assert (await send(url)).problem == ""
     assert mail.got == ["ops@a.test"]
+
+
+@pytest.mark.parametrize(
+    ("body", "problem"),
+    [(b"OK", ""), (b"", ""), (b"OK (not found)", "not know this check"), (b"OK (rate limited)", "too many")],
+)
+async def test_a_heartbeat_that_the_service_ignores_is_a_failure(web, body, problem):
+    web.respond = lambda request: Answer(body)
+    outcome = await sender.send({"url": HOOK})
+    assert problem in outcome.problem and bool(outcome.problem) is bool(problem)
+
+
+@pytest.mark.parametrize(
+    ("has_ari", "expected"),
+    # RFC 9773 encodes this key identifier and serial number so
+    [(True, ["aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE", None]), (False, [None])],
+)
+async def test_a_renewal_names_the_old_certificate_and_does_without_if_that_is_refused(
+    web, authority, has_ari, expected
+):
+    issuer = "authorityKeyIdentifier=DER:3016801469885B6B87464041E1B37B847BA0AE2CDE01C8D4"
+    authority._openssl(
+        f"req -x509 -key host.key -subj /CN=old -set_serial 0x87654321 -addext {issuer} -out old"
+    )
+    routes = ["newNonce", "newAccount", "newOrder", *(["renewalInfo"] if has_ari else [])]
+    directory = {route: f"https://hook.test/{route}" for route in routes}
+    headers = {
+        "Replay-Nonce": "bm9uY2U",
+        "Location": "https://hook.test/1",
+        "Content-Type": "application/json",
+    }
+    replaced = []
+
+    def respond(request):
+        if request.path != "/newOrder":
+            return Answer(json.dumps(directory).encode(), headers=headers)
+        replaced.append(json.loads(base64.urlsafe_b64decode(request.body["payload"] + "==")).get("replaces"))
+        refusal = {"type": "urn:ietf:params:acme:error:malformed", "detail": "not this one"}
+        return Answer(json.dumps(refusal).encode(), 409 if replaced[-1] else 400, headers)
+
+    web.respond = respond
+    key, old = ((authority.folder / name).read_text() for name in ("host.key", "old"))
+    order = {"step": "order", "directory": HOOK, "ca": "", "email": "a@a.test", "host": "a.test"}
+    result = await ask_acme(order | {"account_key": key, "key": key, "replaces": old})
+    assert "not this one" in result["problem"]
+    assert replaced == expected

@@ -294,7 +294,8 @@ class CertificateController(Controller):
 
         view = self._context.state.routes
         now_ns = self._context.clock.wall_ns
-        tried = (view.certificates.get(id_) or HostCertificate(id=id_)).attempts
+        old = view.certificates.get(id_) or HostCertificate(id=id_)
+        tried = old.attempts
         request = asdict(acme) | {"host": id_.partition("/")[2], "thumbprint": view.settings.thumbprint}
         if not acme.skip_check:
             result = await self._ask(request | {"step": "check"})
@@ -308,6 +309,7 @@ class CertificateController(Controller):
         # record the order first, so that it counts for the backoff even if this leader fails
         await self._store(attempts={id_: tried})
         key, _ = self._new_key()
+        request["replaces"] = old.chain if old.issuer == acme.directory else ""
         result = await self._ask(request | {"step": "order", "account_key": self._account_key(), "key": key})
         if problem := result.get("problem"):
             retry_after_ns = now_ns() + int(

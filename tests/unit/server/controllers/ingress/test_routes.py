@@ -55,11 +55,13 @@ class Cluster(Kit):
         )
         self.orders, self.refusals = 0, {}
         self.lifetime_s = 900
+        self.replaced = []
 
     async def authority(self, asked):
         self.orders += asked["step"] == "order"
         if asked["step"] != "order" or "order" in self.refusals:
             return self.refusals.get(asked["step"], {"thumbprint": "print"})
+        self.replaced.append(asked["replaces"])
         common = {"serial": b"1", "now_ns": time_ns(), "ttl_ns": self.lifetime_s * 10**9}
         root = signing.new_root(signing.Names("root"), seed=os.urandom(31), **common)
         key = forms.load_pem_private_key(asked["key"].encode(), None).public_key()
@@ -296,6 +298,7 @@ async def test_a_certificate_is_renewed_early_if_the_authority_asks_for_it(kit):
     kit.refusals = {"renewal_info": {"renewals": {f"acme/{HOST}": {"renew_s": 1, "ask_s": 1}}}}
     assert (await kit.route(3700)).certificate.expires > first.expires
     assert kit.orders == 2
+    assert [chain[:27] for chain in kit.replaced] == ["", "-----BEGIN CERTIFICATE-----"]
 
 
 async def test_a_hanging_instance_is_an_alert_until_it_is_gone(kit):
