@@ -17,8 +17,9 @@ BUNDLED = {
     "python=3.13": ("python", "python3", "python3.13"),
     "pip": (),
     "restic": ("restic",),
-    # later versions may limit headers and stalled transfers, and drop `root_ca_pool`
-    "caddy=2.11": ("caddy",),
+    # exactly the version that `make test-interop` tests, because even patch releases change what reaches a service:
+    # 2.11.4 drops headers with an underscore. Later ones may limit stalled transfers, and drop `root_ca_pool`
+    "caddy=2.11.2": ("caddy",),
 }
 #: the oldest supported glibc is 2.28, that of RHEL 8 and Debian 10.
 GLIBC = 28
