@@ -30,6 +30,7 @@ VARIABLES = {
         "NOMAD_MEMORY_MAX_LIMIT": "Its `memory_max` in MB; set only if that is higher than `memory`.",
         "NVIDIA_VISIBLE_DEVICES": "The ids of its NVIDIA GPUs, if it has any.",
         "CUDA_VISIBLE_DEVICES": "The same ids for a task on the host's file system, unless its job sets the variable.",
+        "CUDA_DEVICE_ORDER": "`PCI_BUS_ID`, if these ids are numbers, so that CUDA counts the GPUs in the same way.",
     },
     "Ports": {
         "NOMAD_PORT_<label>": "The port to listen on: `to` if the port is mapped, else the node's port.",
