@@ -233,7 +233,8 @@ def make_node(
         node_pool=config.client.node_pool,
         attributes=attributes,
         meta=config.client.meta,
-        drivers=drivers,
+        # a copy, because the heartbeat compares this record with the next one
+        drivers=dict(drivers),
         host_volumes=volumes,
         node_resources=resources,
         reserved=NodeReserved(
