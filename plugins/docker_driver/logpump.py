@@ -7,6 +7,8 @@ deleted before it was read is lost; the task's events report this if it can be d
 
 A full disk or a power loss can leave a torn record in the engine's file, at which every read from the beginning fails.
 The pump then asks for ever fewer of the last messages, which the engine finds from the end, until a read succeeds.
+Docker 28 reports no error: it ends every stream at that record, although the container runs. The pump then attaches to
+the container, and copies its output as it comes.
 
 Not here: the format of a stream (logframes).
 """
@@ -19,13 +21,23 @@ import os
 from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager, suppress
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
 
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.logframes import FrameError, FrameReader, LineReader, Position, Resume, StreamName
+from plugins.docker_driver.logframes import (
+    FrameError,
+    FrameReader,
+    LineReader,
+    Message,
+    Position,
+    Resume,
+    StreamName,
+)
 from plugins.docker_driver.stream import EngineDown, EngineError, EngineStream
 from plugins.driver import LogConfig
 from plugins.logs.limit import Bucket
@@ -49,6 +61,9 @@ LAST_WRITE_S: Final = 5.0
 NO_READING_STATUS: Final = (500, 501)
 #: the most messages that are asked for behind a torn record.
 TAIL_MAX: Final = 65_536
+#: so many streams in a row that end within this time, without output, mean that the engine cannot read its file.
+DEAD_ENDS_MAX: Final = 3
+DEAD_END_S: Final = 30.0
 GAP_LINE: Final = b"\n[encamp: output is missing here, because the container engine has lost it]\n"
 
 
@@ -115,6 +130,7 @@ class LogPump:
         #: None: read all that the engine has; otherwise only so many messages at the end.
         self._tail: int | None = None
         self._has_complained = False
+        self._dead_ends = 0
         self._told_s: dict[str, float] = {}
         self._file = PositionFile(position)
         self._files: dict[StreamName, RotatingFile] = {}
@@ -148,14 +164,18 @@ class LogPump:
                 resume = Resume(position)
                 try:
                     self._has_complained = False
+                    began_s = asyncio.get_running_loop().time()
                     await self._copy(resume)
                     if self._try_shorter_tail(has_advanced=resume.position != position):
                         position = resume.position
                         continue
                     if not self._abandoned and not await self._is_running():
                         return
+                    if await self._is_unreadable(began_s, has_advanced=resume.position != position):
+                        await self._read_attached(resume)
                     self._abandoned = False
                 except EngineDown as error:
+                    self._dead_ends = 0
                     self.logger.debug("log stream of %s broke: %s", self.container, error)
                 except FrameError as error:
                     self.logger.warning("log stream of %s: %s; reading it again", self.container, error)
@@ -185,6 +205,34 @@ class LogPump:
         else:
             self._tail //= 2
         return True
+
+    async def _is_unreadable(self, began_s: float, *, has_advanced: bool) -> bool:
+        """Count a stream that has ended while the container runs."""
+        is_short = asyncio.get_running_loop().time() - began_s < DEAD_END_S
+        is_dead_end = is_short and not (has_advanced or self._ended.is_set())
+        self._dead_ends = self._dead_ends + 1 if is_dead_end else 0
+        return self._dead_ends >= DEAD_ENDS_MAX and await self.engine.follows_rotation()
+
+    async def _read_attached(self, resume: Resume) -> None:
+        """Copy the container's output from now on. It waits for a slow reader, so nothing here may wait."""
+        self._dead_ends = 0
+        await self._store({"stdout": GAP_LINE}, Resume(resume.position))
+        self._tell(
+            "unreadable", "Output is missing: the engine cannot read its own log file, as after a full disk"
+        )
+        frames = FrameReader(stamped=False)
+        query = {"stream": 1, "stdout": 1, "stderr": 1}
+        path = f"/containers/{self.container}/attach"
+        async with self.engine.stream("POST", path, query=query, upgrade=True) as stream:
+            self._stream = stream
+            while chunk := await stream.read():
+                now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
+                messages = [Message("stdout", "", chunk)] if self.tty else frames.feed(chunk)
+                fresh = resume.accept([Message(message.stream, now, message.data) for message in messages])
+                try:
+                    await self._in_pool(partial(self._write, fresh, resume))
+                except OSError:
+                    return  # the next gap line waits for the disk, and says so
 
     async def _is_running(self) -> bool:
         state = (await self.engine.inspect(self.container)).get("State", {})

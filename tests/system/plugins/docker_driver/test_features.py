@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 import socket
 import tarfile
 from collections.abc import AsyncIterator
@@ -315,10 +316,7 @@ async def test_output_that_the_engine_has_thrown_away_is_an_event(
 
 @pytest.mark.root
 @pytest.mark.parametrize("tty", [False, True])
-async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty, request):
-    if int(client.version()["Version"].partition(".")[0]) >= 28:
-        reason = "this Docker ends each read at the record without an error, and returns no tail of that file"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=TimeoutError, strict=True))
+async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_task, client, tty):
     task = make_task("i=0; while :; do i=$((i+1)); echo line$i; sleep 0.02; done", config={"tty": tty})
     first = drivers.make()
     handle = await first.start(task)
@@ -332,7 +330,9 @@ async def test_output_goes_on_behind_a_torn_record_of_the_engine(drivers, make_t
     await until(lambda: file.stat().st_size > size + 4000)
 
     await drivers.make().recover(handle)
-    await until(lambda: "line300" in log_text(task))
+    # Docker 28 returns nothing that is in its file behind the record, so only later output can arrive
+    is_recent = int(client.version()["Version"].partition(".")[0]) >= 28
+    await until(lambda: re.search(r"line([3-9]|\d\d)\d\d" if is_recent else "line300", log_text(task)))
     lines = log_text(task).splitlines()
     assert sum("output is missing here" in line for line in lines) == 1
     numbers = [int(line[4:]) for line in lines if line.startswith("line")]
