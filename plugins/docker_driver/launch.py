@@ -18,14 +18,14 @@ from typing import Any, ClassVar, Final, TypeVar
 
 from msgspec.structs import replace
 
-from plugins.docker_driver import auth, podman_rights, selinux
+from plugins.docker_driver import auth, podman_mounts, podman_rights, selinux
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import exposed_port, is_podman, start_error
 from plugins.docker_driver.images import Images
-from plugins.docker_driver.mounts import keep_anonymous, mount_targets, take_read_only_fills
+from plugins.docker_driver.mounts import keep_anonymous, mount_targets, take_fills
 from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
@@ -232,8 +232,7 @@ class Launcher:
                 await self._keep_anonymous(name, task, body)
             elif task.resumes is not None:
                 await self._inherit_volumes(task.resumes.state["container_id"], body["HostConfig"])
-            if fills := take_read_only_fills(body["HostConfig"]):
-                await self._fill(image_id, fills)
+            await self._prepare_volumes(image_id, body["HostConfig"], info)
             if selinux.is_enabled(info):
                 anonymous = [mount["Target"] for mount in body["HostConfig"]["Mounts"] if mount not in bound]
                 selinux.label_mounts(body["HostConfig"], task, anonymous)
@@ -245,6 +244,17 @@ class Launcher:
             self._making.discard(name)
         await self.parent.started(container_id, body["HostConfig"])
         return container_id
+
+    async def _prepare_volumes(self, image_id: str, host: dict[str, Any], info: dict[str, Any]) -> None:
+        """Do what the engine does not do when it creates the container."""
+        if is_podman(info):
+            podman_mounts.refuse_commas(host["Mounts"])
+            if fills := take_fills(host, only_read_only=False):
+                await podman_mounts.fill(self.engine, image_id, fills)
+            await podman_mounts.create_volumes(self.engine, host["Mounts"])
+        # Docker refuses to fill a read-only mount
+        elif fills := take_fills(host, only_read_only=True):
+            await self._fill(image_id, fills)
 
     async def _fill(self, image_id: str, mounts: list[dict[str, Any]]) -> None:
         """The engine copies an image's files when it creates a container. This one never starts."""

@@ -136,14 +136,15 @@ def tmpfs_with_options(config: DockerConfig) -> dict[str, str]:
     return found
 
 
-def take_read_only_fills(host: dict[str, Any]) -> list[dict[str, Any]]:
-    """The engine refuses to fill a read-only mount. Makes those binds, and returns them in their writable form."""
+def take_fills(host: dict[str, Any], *, only_read_only: bool) -> list[dict[str, Any]]:
+    """Turn the volumes that are to be filled into binds, and return them in their writable form."""
     fills = []
     for at, mount in enumerate(host["Mounts"]):
-        if mount["Type"] == "volume" and "Source" not in mount and mount["ReadOnly"]:
+        is_fill = mount["Type"] == "volume" and "Source" not in mount
+        if is_fill and (mount["ReadOnly"] or not only_read_only):
             fills.append(mount | {"ReadOnly": False})
             source = mount["VolumeOptions"]["DriverConfig"]["Options"]["device"]
-            host["Mounts"][at] = _bind(source, mount["Target"], read_only=True)
+            host["Mounts"][at] = _bind(source, mount["Target"], mount["ReadOnly"])
     return fills
 
 
@@ -286,6 +287,10 @@ def _volume(
     options = rest[0] if rest else ""
     if not target.startswith("/"):
         raise DriverError(f"volume {text!r}: expected an absolute path in the container, found {target!r}")
+    # podman's overlays write into the folders that these options name
+    if ("upperdir" in options or "workdir" in options) and not settings.volumes.enabled:
+        what = f"volume {text!r}: upperdir and workdir are host paths, which are not allowed on this node"
+        raise refuse(what, "volumes { enabled = true }")
     if not config.volume_driver:
         read_only = "ro" in options.split(",")
         source = _host_path(task, source, f"volume {text!r}", settings, ways, read_only=read_only, make=True)

@@ -97,7 +97,8 @@ def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
     text = source("daemon/node/env/taskenv.py", "daemon/model/credentials.py", "plugins/nvidia/gpus.py")
     text += source("daemon/node/runner/hooks/vault.py", "daemon/node/devices/cuda.py")
     found = {
-        re.sub(r"\{[^}]*\}", "<>", each) for each in re.findall(r'"((?:NOMAD|NVIDIA|CUDA|VAULT)_[^" ]+)"', text)
+        re.sub(r"\{[^}]*\}", "<>", each)
+        for each in re.findall(r'"((?:NOMAD|NVIDIA|CUDA|VAULT)_[^" ]+)"', text)
     }
     assert found - {"NOMAD_LICENSE"} == {re.sub(r"<\w+>", "<>", each) for each in names("environment")}
 
