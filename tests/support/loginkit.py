@@ -24,6 +24,12 @@ OIDC = {
 }
 
 
+def signed(claims, key, algorithm, **header):
+    """A JWT. `key`: a private key, or the secret of an HMAC."""
+    bound = jwt.PyJWK(jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True), algorithm)
+    return jwt.encode(claims, bound, algorithm, header)
+
+
 class Provider:
     """`exchange` takes the place of the network."""
 
@@ -47,7 +53,7 @@ class Provider:
     def sign(self, **claims):
         usual = {"iss": ISSUER, "aud": "encamp", "sub": "alice", "exp": time_ns() // 10**9 + 300}
         said = {name: value for name, value in (usual | claims).items() if value is not None}
-        return jwt.encode(said, self.key, "ES256", {"kid": self.key_id})
+        return signed(said, self.key, "ES256", kid=self.key_id)
 
     def visit(self, url, **claims):
         """What the browser is sent back with."""

@@ -87,7 +87,7 @@ def verify(
         try:
             claims: dict[str, Any] = jwt.decode(
                 token,
-                key.public,
+                _for_algorithm(key, header["alg"]),
                 algorithms=list(allowed),
                 audience=config.bound_audiences or None,
                 options=options,
@@ -104,6 +104,12 @@ def verify(
             _check_times(claims, config, now_ns / NS_PER_S)
         return claims
     raise UnknownKey("the login is refused: no key of the auth method has signed the token")
+
+
+def _for_algorithm(key: Key, name: str) -> jwt.PyJWK:
+    """PyJWT 3 takes only keys that are bound to an algorithm. Raises: InvalidKeyError, TypeError if it does not fit."""
+    algorithm = jwt.get_algorithm_by_name(name)
+    return jwt.PyJWK(algorithm.to_jwk(algorithm.prepare_key(key.public), as_dict=True), name)
 
 
 def _check_times(claims: dict[str, Any], config: AuthConfig, now_s: float) -> None:

@@ -6,7 +6,6 @@ import shutil
 import sys
 import time
 
-import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -15,6 +14,7 @@ from contrib.cluster import local
 from tests.released.sources import unpack
 from tests.support.harness import wait_for
 from tests.support.jobs import service
+from tests.support.loginkit import signed
 from tests.support.members import (
     ENCAMP,
 )
@@ -161,7 +161,7 @@ def test_a_login_replaces_the_dead_token_of_a_context(machines):
     user.run("context", "import", first.as_root("cluster", "invite", "team", "-login"))
     assert "needs a token" in user.run("node", "status", code=1)
     user.run("context", "set", "encamp", "-token", "deleted")
-    proof = jwt.encode({"sub": "a", "aud": "e", "exp": time.time() + 600}, key, "ES256")
+    proof = signed({"sub": "a", "aud": "e", "exp": time.time() + 600}, key, "ES256")
     user.run("login", "-save", "-method", "ci", "-login-token", proof)
     assert "m1" in user.run("node", "status")
 

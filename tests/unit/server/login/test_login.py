@@ -4,6 +4,8 @@ import asyncio
 
 import jwt
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
@@ -15,7 +17,7 @@ from daemon.server.endpoints.login import AT_ONCE
 from daemon.server.login import oidc, providers
 from tests.support.aclkit import WITH_ACLS, ask, put_policy
 from tests.support.clusterkit import Gossip, Network, until
-from tests.support.loginkit import ISSUER, OIDC, REDIRECT, Provider, put_method, put_rule
+from tests.support.loginkit import ISSUER, OIDC, REDIRECT, Provider, put_method, put_rule, signed
 from tests.support.serverkit import Kit
 from tests.support.virtual_time import time_ns
 
@@ -78,6 +80,22 @@ async def test_a_rule_whose_claim_is_no_longer_mapped_grants_nothing(kit, idp):
         await login(kit, idp.sign())
 
 
+async def test_the_key_of_a_token_is_found_among_keys_of_other_kinds(kit):
+    keys = dict.fromkeys(("RS256", "PS512"), rsa.generate_private_key(65537, 2048))
+    keys["ES384"] = ec.generate_private_key(ec.SECP384R1())
+    keys["ES256"] = ec.generate_private_key(ec.SECP256R1())
+    keys["EdDSA"] = ed25519.Ed25519PrivateKey.generate()
+    pems = tuple(
+        key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+        for key in keys.values()
+    )
+    await put_method(kit, jwt_validation_pub_keys=pems, signing_algs=tuple(keys))
+    await put_rule(kit)
+    claims = {"aud": "encamp", "sub": "alice", "exp": time_ns() // 10**9 + 300}
+    for algorithm, key in keys.items():
+        assert (await login(kit, signed(claims, key, algorithm))).type == "management"
+
+
 async def test_invalid_tokens_are_refused_with_the_reason(kit, idp):
     await put_method(kit, jwt_validation_pub_keys=(idp.pem,), bound_issuer=(ISSUER,))
     await put_rule(kit)
@@ -95,7 +113,7 @@ async def test_invalid_tokens_are_refused_with_the_reason(kit, idp):
         (idp.sign(exp=None), "at least one of exp"),
         (idp.sign(exp=float("nan")), "number of seconds"),
         (jwt.encode({"aud": "encamp"}, None, "none"), "algorithm"),
-        (jwt.encode({"aud": "encamp"}, "k" * 32, "HS256"), "algorithm"),
+        (signed({"aud": "encamp"}, "k" * 32, "HS256"), "algorithm"),
         ("a.b.c", "not a JWT"),
         ("x" * 70_000, "more than"),
     ):
