@@ -5,7 +5,7 @@ from __future__ import annotations
 from daemon.health.deadlines import Deadlines
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import BRIDGE_BLOCKED, MESH_FAILING, failing_upstream
+from daemon.model.node import BRIDGE_BLOCKED, ENGINE_BLOCKED, MESH_FAILING, failing_upstream
 from daemon.state.state import State
 
 _RECHECK_NS = 10 * NS_PER_S
@@ -13,17 +13,19 @@ _RECHECK_NS = 10 * NS_PER_S
 
 def blocked_ports(state: State, job: Job) -> str:
     """A clause about them, or "". Routes and the mesh are judged by their traffic."""
-    groups = {
-        group.name for group in job.task_groups if _maps_ports(group) and not (group.routed or group.connects)
-    }
-    if not groups:
+    groups = [group for group in job.task_groups if not (group.routed or group.connects)]
+    bridged = {group.name for group in groups if _maps_ports(group)}
+    in_engine = {group.name for group in groups if group.networks and group.uses_default_engine_network}
+    if not bridged and not in_engine:
         return ""
     for alloc in state.alloc_outlines(*job.key):
         node = state.node(alloc.node_id)
-        if node is None or alloc.terminal or alloc.task_group not in groups:
+        if node is None or alloc.terminal:
             continue
-        if cause := node.attributes.get(BRIDGE_BLOCKED):
+        if alloc.task_group in bridged and (cause := node.attributes.get(BRIDGE_BLOCKED)):
             return f"no packets of other machines reach its ports on {node.name}: {cause}"
+        if alloc.task_group in in_engine and (cause := node.attributes.get(ENGINE_BLOCKED)):
+            return f"on {node.name}, {cause}"
     return ""
 
 

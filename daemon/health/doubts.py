@@ -10,6 +10,7 @@ from daemon.model.node import (
     BRIDGE_BLOCKED,
     CUT_OFF,
     CUT_OFF_CAUSE,
+    ENGINE_BLOCKED,
     LOST_ADDRESSES,
     MESH_FAILING,
     MESH_PROBLEM,
@@ -22,7 +23,15 @@ from daemon.state.state import State
 #: an agent that restarts in this time does not put its tasks in doubt.
 AGENT_RESTART_NS = 30 * NS_PER_S
 #: the beginnings and the end of the attributes in which a node reports problems of its allocations.
-_PROBLEMS = (BRIDGE_BLOCKED, CUT_OFF, LOST_ADDRESSES, MESH_PROBLEM, MESH_FAILING, VOLUME_PROBLEM)
+_PROBLEMS = (
+    BRIDGE_BLOCKED,
+    CUT_OFF,
+    ENGINE_BLOCKED,
+    LOST_ADDRESSES,
+    MESH_PROBLEM,
+    MESH_FAILING,
+    VOLUME_PROBLEM,
+)
 _PAUSED = ".paused"
 
 

@@ -317,7 +317,7 @@ def _networks(facts: Facts) -> Found:
         if node.network_problem and node.status == "ready":
             yield (
                 "warning",
-                f"the bridge network of {node.name} does not work: {node.network_problem}",
+                f"the network of the tasks on {node.name} does not work: {node.network_problem}",
                 f"See {AGENT_LOG}. `encamp node drain -enable {shlex.quote(node.name)}` moves its tasks away.",
             )
 

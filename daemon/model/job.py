@@ -282,6 +282,19 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         """True when each allocation has a network for itself, which its tasks share."""
         return any(network.is_own for network in self.networks)
 
+    def engine_network(self, task: Task) -> str:
+        """The network mode that Docker or Podman gives the task, "bridge" by default; "": it has its allocation's."""
+        if task.driver not in ("docker", "podman"):
+            return ""
+        mode = str(task.config.get("network_mode", ""))
+        if not mode and self.has_own_network:
+            return ""
+        return "bridge" if mode in ("", "default") else mode
+
+    @property
+    def uses_default_engine_network(self) -> bool:
+        return any(self.engine_network(task) == "bridge" for task in self.tasks)
+
     @property
     def all_services(self) -> tuple[Service, ...]:
         """The group's own services, and those of its tasks."""

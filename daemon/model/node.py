@@ -18,6 +18,8 @@ MOVED_ADDRESSES = "unique.network.moved-addresses"
 MESH_FAILING = "unique.mesh.failing"
 #: why other machines cannot reach the ports that are mapped to the bridge.
 BRIDGE_BLOCKED = "unique.network.bridge-blocked"
+#: why the containers in the default network of Docker or Podman cannot talk to other machines.
+ENGINE_BLOCKED = "unique.network.engine-blocked"
 #: the ids of the allocations whose networks the agent cannot repair, with commas; and a clause about the first.
 CUT_OFF, CUT_OFF_CAUSE = "unique.network.cut-off", "unique.network.cut-off-cause"
 #: the attribute of a node that maps ports only at their own addresses.
@@ -303,8 +305,9 @@ class Node(Wire, frozen=True, kw_only=True):
 
     @property
     def network_problem(self) -> str:
-        """What keeps packets from its bridged allocations, although the agent tries to repair it; "" if nothing."""
-        return self.attributes.get(BRIDGE_BLOCKED) or self.attributes.get(CUT_OFF_CAUSE, "")
+        """What keeps packets from its tasks, and the agent cannot repair; "" if nothing."""
+        causes = map(self.attributes.get, (BRIDGE_BLOCKED, CUT_OFF_CAUSE, ENGINE_BLOCKED))
+        return next(filter(None, causes), "")
 
     @property
     def ready(self) -> bool:

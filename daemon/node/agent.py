@@ -201,6 +201,13 @@ class NodeAgent:
         living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
         return {task.driver for placed in living for task in placed.group.tasks}
 
+    async def _watch_engine_networks(self) -> None:
+        def is_in_use() -> bool:
+            living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
+            return any(placed.group.uses_default_engine_network for placed in living)
+
+        await self._machine.networks.watch_engines(is_in_use, self._heartbeat.changed)
+
     def _volume_paths(self) -> dict[str, bool]:
         static = self.config.client.host_volumes.values()
         return {volume.path: True for volume in static if not volume.read_only} | self._volumes.paths()
@@ -266,6 +273,7 @@ class NodeAgent:
             ("devices", self._devices.run),
             ("clock", self._machine.clock.watch),
             ("bridge", partial(self._machine.networks.watch, self._heartbeat.changed)),
+            ("networks of engines", self._watch_engine_networks),
             ("usage measurements", self.usage.measure),
             ("usage history", self.usage.write),
             ("load reports", self._load.run),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.scopes import ALL
 from daemon.server.submission import Submission
@@ -15,7 +15,7 @@ _NODES_SHOWN = 3
 def address_warnings(job: Job, nodes: Iterable[Node]) -> Iterator[str]:
     """One warning for each task with such a service. `nodes` is read only if there is one."""
     tasks = [
-        (task, _docker_network(group, task))
+        (task, group.engine_network(task))
         for group in job.task_groups
         for task in group.tasks
         if task.driver == "docker" and any(service.address_mode == "driver" for service in task.services)
@@ -36,14 +36,6 @@ def address_warnings(job: Job, nodes: Iterable[Node]) -> Iterator[str]:
             'service there, although its checks pass. Remove address_mode, or set "allow-direct-routing" in '
             "Docker's daemon.json (`encamp help containers`)"
         )
-
-
-def _docker_network(group: TaskGroup, task: Task) -> str:
-    """The network of Docker in which the container gets its address; "": it is in that of its allocation."""
-    mode = str(task.config.get("network_mode", ""))
-    if not mode and group.has_own_network:
-        return ""
-    return "bridge" if mode in ("", "default") else mode
 
 
 def _closed_networks(node: Node) -> list[str]:

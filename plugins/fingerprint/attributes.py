@@ -60,6 +60,7 @@ ATTRIBUTES = {
         "attr.unique.network.bridge-blocked": "Why other machines cannot reach the ports of `bridge` networks.",
         "attr.unique.network.cut-off": "The allocations whose `bridge` networks the agent cannot repair.",
         "attr.unique.network.cut-off-cause": "What is wrong with the first of them.",
+        "attr.unique.network.engine-blocked": "Why the default network of Docker or Podman is cut off.",
         "attr.unique.network.lost-addresses": "Addresses of running allocations that the machine no longer has.",
         "attr.unique.network.moved-addresses": "Those of them that have a successor, until the ports have followed.",
         "attr.unique.mesh.failing": "The allocations and local ports whose connections to an upstream all fail.",

@@ -158,6 +158,9 @@ class NoNetworks:
     async def watch(self, on_change):
         await asyncio.Event().wait()
 
+    async def watch_engines(self, is_in_use, on_change):
+        await asyncio.Event().wait()
+
 
 class SimNodeMachine:
     """As daemon.node.machine.Machine."""

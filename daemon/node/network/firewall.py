@@ -22,6 +22,11 @@ _COMMENT = re.compile(r' -m comment --comment ("(?:[^"\\]|\\.)*"|\S+)')
 #: a rule for all packets, or for all new connections, and its target.
 _FOR_ALL = re.compile(r"-A \S+(?: -m (?:conntrack --ctstate|state --state) \S*NEW\S*)? -[jg] (\S+)")
 _BY_ORIGIN = re.compile(r"-A \S+(?: -s ([\d.]+/\d+))?(?: -i (\S+))? -j (ACCEPT|DROP|REJECT)\b.*")
+_TARGET = re.compile(r" -[jg] (\S+)")
+_INTERFACE = re.compile(r"(?<!!) -[io] (\S+)")
+_ENGINE_BRIDGE = re.compile(r"(docker|podman|cni-podman|virbr)\d+|br-[0-9a-f]{12}")
+#: conditions that no new TCP connection meets.
+_NOT_FOR_NEW_CONNECTIONS = re.compile(r"(?<!!) (-p icmp\b|--(ct)?state (RELATED|ESTABLISHED|INVALID|,)+ )")
 #: chains that jump to each other.
 _DEPTH_MAX = 16
 
@@ -63,6 +68,32 @@ def denies_bridge(bridge: Bridge, listed: str) -> bool:
         if ip_network(found[1] or bridge.subnet, strict=False).overlaps(bridge.network):
             return found[3] != "ACCEPT"
     return False
+
+
+def never_forwards(device: str, own_bridge: str, listed: str) -> bool:
+    """Whether FORWARD is sure to drop all new TCP connections between an engine's bridge and other machines."""
+    chains = _chains(listed)
+
+    def is_another_bridge(name: str) -> bool:
+        return name != device and (name == own_bridge or _ENGINE_BRIDGE.fullmatch(name) is not None)
+
+    def may_accept(rule: str, depth: int = 0) -> bool:
+        rule = _COMMENT.sub("", rule)
+        target = _TARGET.search(rule)
+        if target is None or _NOT_FOR_NEW_CONNECTIONS.search(rule):
+            return False
+        if any(map(is_another_bridge, _INTERFACE.findall(rule))):
+            return False
+        if target[1] in ("ACCEPT", "QUEUE", "NFQUEUE") or depth > _DEPTH_MAX:
+            return True
+        return any(may_accept(inner, depth + 1) for inner in chains.get(target[1], ()))
+
+    for rule in chains["FORWARD"]:
+        if may_accept(rule):
+            return False
+        if _drops_all(rule, chains):
+            return True
+    return "-P FORWARD DROP" in listed
 
 
 def _chains(listed: str) -> dict[str, list[str]]:

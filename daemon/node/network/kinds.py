@@ -12,12 +12,13 @@ from msgspec.structs import replace
 from daemon.aio.batches import Batches
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
-from daemon.model.node import PRIVATE_PORTS, Node
+from daemon.model.node import ENGINE_BLOCKED, PRIVATE_PORTS, Node
 from daemon.model.resources import AllocatedPort, Network
 from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
 from daemon.node.network.conflicts import PortConflicts
+from daemon.node.network.engine_networks import EngineNetworks
 from daemon.node.network.listeners import require_addresses
 from daemon.node.network.networks import AllocNetwork, Networks
 from daemon.node.network.plan import Bridge, Mapping, Membership, TaskSettings
@@ -49,6 +50,7 @@ class AllNetworks:
             everywhere=everywhere,
             is_loopback_node=client.network_interface == "lo" and not client.host_networks,
         )
+        self._engines = EngineNetworks(client.bridge_network_name)
         self._conflicts = PortConflicts(state / "port-conflicts.json")
         #: the jobs of the allocations that have a network.
         self._jobs: dict[str, str] = {}
@@ -76,6 +78,8 @@ class AllNetworks:
         """The node's record, with all networks."""
         if not self._everywhere:
             node = replace(node, attributes=node.attributes | {PRIVATE_PORTS: "true"})
+        if blockage := self._engines.blockage:
+            node = replace(node, attributes=node.attributes | {ENGINE_BLOCKED: blockage})
         return self._cni.advertise(self._bridge.advertise(node))
 
     async def attach(
@@ -179,6 +183,10 @@ class AllNetworks:
     async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair the bridge for ever."""
         await self._bridge.watch(on_change)
+
+    async def watch_engines(self, is_in_use: Callable[[], bool], on_change: Callable[[], None]) -> None:
+        """Report for ever what blocks the default networks of Docker and Podman, while a task is in one."""
+        await self._engines.watch(is_in_use, on_change)
 
     def close(self) -> None:
         """Let another agent have the bridge. Idempotent."""

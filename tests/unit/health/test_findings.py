@@ -56,7 +56,7 @@ def problems(server=(), node=(), agent=(), state=(), volume=(), ahead_s=100, **m
         ({"node": {"status": "down"}}, "Nodes", "down: n"),
         ({"node": {"version": "2"}}, "Versions", "2 on n"),
         ({"node": {"disk_problem": "full"}}, "Disks", "full"),
-        ({"node": {"network_problem": "it is down"}}, "Networks", "of n does not work: it is down"),
+        ({"node": {"network_problem": "it is down"}}, "Networks", "on n does not work: it is down"),
         ({"node": {"drivers": {}}}, "Drivers", "no driver"),
         ({"node": {"drivers": {"docker": DriverInfo(detected=True)}}}, "Drivers", "unhealthy"),
         ({"silent": {"n": "timed out"}}, "Nodes", "timed out"),

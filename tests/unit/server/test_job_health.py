@@ -174,6 +174,19 @@ async def test_mapped_ports_on_a_node_that_forwards_nothing(kit, mode, expected)
     assert ("IP forwarding is off" in (await kit.why("web")).headline) == (expected == "degraded")
 
 
+@pytest.mark.parametrize(("network_mode", "expected"), [("", "degraded"), ("host", "healthy")])
+async def test_ports_in_a_network_of_docker_that_is_cut_off(kit, network_mode, expected):
+    node = make_node("n")
+    attributes = node.attributes | {"unique.network.engine-blocked": "its rules were removed"}
+    node = replace(node, attributes=attributes, drivers={"docker": DriverInfo(detected=True, healthy=True)})
+    await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
+    task = {"driver": "docker", "config": {"image": "web", "network_mode": network_mode}}
+    network = Network(dynamic_ports=(Port(label="http"),))
+    await deployed(kit, node, make_job(group={"networks": (network,)}, task=task))
+    assert await health(kit) == expected
+    assert ("its rules were removed" in (await kit.why("web")).headline) == (expected == "degraded")
+
+
 async def test_an_allocation_whose_network_cannot_be_repaired_is_not_available(kit):
     node, job = await kit.node(), make_job(count=2)
     await deployed(kit, node, job)

@@ -1,0 +1,63 @@
+"""The default network of an engine is reported exactly when its containers cannot reach another machine."""
+
+import subprocess
+import sys
+from contextlib import closing
+
+import pytest
+
+from daemon.node.network.engine_networks import EngineNetworks
+from tests.support.engine import Dockerd, api
+from tests.support.images import BUSYBOX, ensure_busybox
+from tests.support.own_network import THERE, needs_networks, neighbour, own_network, run
+from tests.system.agents.test_engine_limits import short_folder, started
+
+pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks]
+
+#: a command that changes the machine, and a word of the report after it.
+STEPS = [
+    ("true", ""),
+    ("sysctl net.ipv4.ip_forward=0", "IP forwarding"),
+    ("sysctl net.ipv4.ip_forward=1", ""),
+    (
+        "nft 'table inet own { chain forward { type filter hook forward priority 0; policy drop; }; }'",
+        "inet own",
+    ),
+    ("nft delete table inet own", ""),
+    ("iptables -P FORWARD DROP && iptables -F FORWARD", "chain FORWARD"),
+    # as ufw, encamp and Docker have them
+    ("iptables -A FORWARD -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT", "chain FORWARD"),
+    ("iptables -A FORWARD -p icmp -j ACCEPT && iptables -A FORWARD -i encamp -j ACCEPT", "chain FORWARD"),
+    ("iptables -A FORWARD -i br-0123456789ab -j ACCEPT", "chain FORWARD"),
+    ("iptables -N own && iptables -A FORWARD -j own && iptables -A own -i docker+ -j ACCEPT", ""),
+    ("iptables -F own && iptables -A own ! -i encamp -j ACCEPT", ""),
+    ("iptables -F own && iptables -A own -m conntrack ! --ctstate INVALID -j ACCEPT", ""),
+    ("iptables -P FORWARD ACCEPT && iptables -I FORWARD -j REJECT", "chain FORWARD"),
+    ("iptables -D FORWARD 1", ""),
+    ("nft flush ruleset; iptables -t nat -F", "systemctl restart docker"),
+]
+LISTEN = "import socket, time; s = socket.create_server(('', 80)); print(flush=True); time.sleep(600)"
+CONNECT = f"import socket; socket.create_connection(('{THERE}', 80), 2)"
+
+
+def test_the_report_agrees_with_what_a_container_reaches():
+    with own_network(), neighbour() as there, started(Dockerd(short_folder())) as engine:
+        networks = EngineNetworks("encamp")
+        with closing(api(engine.endpoint)) as client:
+            ensure_busybox(client)
+            container = client.create_container(BUSYBOX, ["sleep", "600"])
+            client.start(container)
+            pid = client.inspect_container(container)["State"]["Pid"]
+        connect = ["nsenter", "--net", f"--target={pid}", sys.executable, "-c", CONNECT]
+        listen = ["nsenter", f"--net={there}", sys.executable, "-c", LISTEN]
+        with subprocess.Popen(listen, stdout=subprocess.PIPE) as server:
+            try:
+                server.stdout.readline()
+                for command, word in STEPS:
+                    run("sh", "-c", command)
+                    is_cut_off = subprocess.run(connect, capture_output=True, check=False).returncode != 0
+                    report = networks.check()
+                    assert (bool(report), is_cut_off) == (bool(word), bool(word)), (command, report)
+                    assert word in report
+            finally:
+                server.kill()
