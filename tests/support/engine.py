@@ -279,12 +279,19 @@ def docker_engine() -> Iterator[str]:
 @pytest.fixture
 def private_engine() -> Iterator[Dockerd]:
     """An engine of the test's own, which it may kill, in a network namespace of its own; busybox is there."""
+    with new_engine(own_network=True) as engine:
+        yield engine
+
+
+@contextlib.contextmanager
+def new_engine(*, own_network: bool = False) -> Iterator[Dockerd]:
+    """It has busybox. `own_network` moves only dockerd, while Docker 28 takes containerd's network for the host's."""
     reason = why_no_engine()
     if reason:
         pytest.skip(reason)
     # a short path: a unix socket's name has a limit
     root = Path(tempfile.mkdtemp(prefix="encamp-eng-"))
-    engine = Dockerd(root, own_network=True)
+    engine = Dockerd(root, own_network=own_network)
     try:
         engine.start()
         client = api(engine.endpoint)

@@ -12,14 +12,14 @@ import pytest
 
 from contrib.cluster.local import LocalCluster
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, make_agent, private_runtime_directory
-from tests.support.engine import private_engine
+from tests.support.engine import new_engine
 from tests.support.harness import wait_for, with_word
 from tests.support.images import BUSYBOX
 from tests.support.jobs import service
 from tests.support.own_network import HERE, needs_networks, neighbour, own_network, run
 from tests.support.podman import podman_engine
 
-__all__ = ["make_agent", "private_engine", "private_runtime_directory"]
+__all__ = ["make_agent", "private_runtime_directory"]
 pytestmark = [pytest.mark.root, pytest.mark.runc, needs_networks]
 
 CONFIG = """
@@ -172,23 +172,18 @@ def test_without_the_setting_nothing_changes_and_job_run_names_it(machine, make_
     assert "consul { serve = true }" in done.stdout + done.stderr
 
 
+@pytest.fixture
+def engine(machine):
+    with new_engine() as engine:
+        yield engine
+
+
 @pytest.mark.long
 @pytest.mark.docker
-def test_containers_in_every_network(private_engine, make_agent, tmp_path):
-    there = ("nsenter", f"--net=/proc/{private_engine._pid('dockerd')}/ns/net")
-    for words in (
-        "link set lo up",
-        "link add cable0 type veth",
-        f"address add {HERE}/24 dev cable0",
-        "link set cable0 up",
-        "link set veth0 up",
-    ):
-        run(*there, "ip", *words.split())
-    run("docker", "-H", private_engine.endpoint, "network", "create", "mine")
-    plugin = f'plugin "docker" {{\n config {{ endpoint = "{private_engine.endpoint}" }}\n}}'
-    agent = make_agent(CONFIG % tmp_path + WITH_RAW_EXEC + plugin, dev=False)
-    agent.prefix = there
-    with_web(agent)
+def test_containers_in_every_network(engine, make_agent, tmp_path):
+    run("docker", "-H", engine.endpoint, "network", "create", "mine")
+    plugin = f'plugin "docker" {{\n config {{ endpoint = "{engine.endpoint}" }}\n}}'
+    agent = with_web(make_agent(CONFIG % tmp_path + WITH_RAW_EXEC + plugin, dev=False))
 
     def in_docker(name, script=USE, config="", **blocks):
         return output(agent, name, script, driver="docker", config=f'image = "{BUSYBOX}"\n{config}', **blocks)

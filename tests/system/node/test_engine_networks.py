@@ -7,10 +7,9 @@ from contextlib import closing
 import pytest
 
 from daemon.node.network.engine_networks import EngineNetworks
-from tests.support.engine import Dockerd, api
-from tests.support.images import BUSYBOX, ensure_busybox
+from tests.support.engine import api, new_engine
+from tests.support.images import BUSYBOX
 from tests.support.own_network import THERE, needs_networks, neighbour, own_network, run
-from tests.system.agents.test_engine_limits import short_folder, started
 
 pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks]
 
@@ -41,10 +40,9 @@ CONNECT = f"import socket; socket.create_connection(('{THERE}', 80), 2)"
 
 
 def test_the_report_agrees_with_what_a_container_reaches():
-    with own_network(), neighbour() as there, started(Dockerd(short_folder())) as engine:
+    with own_network(), neighbour() as there, new_engine() as engine:
         networks = EngineNetworks("encamp")
         with closing(api(engine.endpoint)) as client:
-            ensure_busybox(client)
             container = client.create_container(BUSYBOX, ["sleep", "600"])
             client.start(container)
             pid = client.inspect_container(container)["State"]["Pid"]
