@@ -26,6 +26,7 @@ from daemon.node.network.plan import (
     unplug,
 )
 from daemon.node.network.programs import NAMESPACES, has_link
+from daemon.node.network.rules import resolver_rules
 
 
 def namespace_of(lease: Lease) -> Path:
@@ -91,9 +92,18 @@ def connect(bridge: Bridge, leases: Collection[Lease], settings: Mapping[str, Ta
         inside = [*first, *inside_links(bridge, lease.address)]
         programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
     kernel.in_namespaces(
-        (namespace_of(lease), partial(kernel.allow_as_docker, settings[lease.alloc_id].sysctls))
-        for lease in leases
+        (namespace_of(lease), partial(_imitate_docker, lease, settings[lease.alloc_id])) for lease in leases
     )
+
+
+def _imitate_docker(lease: Lease, settings: TaskSettings) -> None:
+    """In the allocation's namespace. A task with NET_ADMIN owns the rules there, and may flush them."""
+    kernel.allow_as_docker(settings.sysctls)
+    if lease.membership.name and not settings.has_net_admin:
+        programs.nft(resolver_rules(lease.bridge))
+        # an agent in a container may have /proc/sys read-only
+        with suppress(OSError):
+            kernel.switch_on(f"net/ipv4/conf/{INSIDE}/route_localnet", lease.bridge)
 
 
 def disconnect(bridge: Bridge, leases: Collection[Lease]) -> None:

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from daemon.node.network.plan import LOCALHOST, PROTOCOLS, Bridge, Lease
+from daemon.node.network.plan import INSIDE, LOCALHOST, PROTOCOLS, Bridge, Lease
 
 _LOOPBACK = "127.0.0.0/8"
+#: the configuration of nginx or HAProxy in many Compose projects names it.
+_DOCKERS_RESOLVER = "127.0.0.11"
 _LOCALHOST = f"{{ {', '.join(LOCALHOST)} }}"
 
 
@@ -65,6 +67,24 @@ def _table(bridge: Bridge, ip: str) -> list[str]:
         f"add rule {table} outgoing {ip} saddr {inside} {ip} daddr {inside} ct status dnat masquerade",
         *(f"flush map {table} {kept}" for kept in ("at", "everywhere")),
     ]
+
+
+def resolver_rules(bridge: Bridge) -> str:
+    """For an allocation's own namespace: the node's name server also responds at the address of Docker's."""
+    table = f"ip {bridge.table}"
+    asked = f"add rule {table} local ip daddr {_DOCKERS_RESOLVER}"
+    lines = [
+        f"add table {table}",
+        f"add chain {table} local {{ type nat hook output priority -100; }}",
+        f"add chain {table} outgoing {{ type nat hook postrouting priority 100; }}",
+        f"add chain {table} guard {{ type filter hook prerouting priority -300; }}",
+        f"flush table {table}",
+        *(f"{asked} {protocol} dport 53 dnat to {bridge.gateway}" for protocol in PROTOCOLS),
+        f'add rule {table} outgoing ip saddr {_LOOPBACK} oifname "{INSIDE}" masquerade',
+        # these queries need route_localnet, which would also open the loopback interface to the neighbours
+        *(f'add rule {table} guard iifname != "lo" ip {end} {_LOOPBACK} drop' for end in ("saddr", "daddr")),
+    ]
+    return "\n".join(lines) + "\n"
 
 
 def no_rules(bridge: Bridge) -> str:

@@ -55,9 +55,11 @@ def test_a_service_with_its_own_name_server_resolves_the_others_too(agent, priva
     ) as server:
         try:
             said = project.shell("nslookup -type=a private.example && nslookup -type=a app.", "client")
+            at_dockers_address = project.shell("nslookup -type=a app. 127.0.0.11", "client")
         finally:
             server.kill()
     assert "192.0.2.7" in said and re.search(r"app\s+Address: 172\.26\.64\.", said)
+    assert re.search(r"app\s+Address: 172\.26\.64\.", at_dockers_address)
 
 
 def test_one_block_has_all_settings_that_the_agent_lacks(agent, private_engine, tmp_path):

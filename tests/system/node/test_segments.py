@@ -96,6 +96,41 @@ def test_a_member_gets_packets_only_from_its_segments_and_at_its_ports(made, br_
         check(OTHER, DB, networks[DB].address, arrives=False)
 
 
+def test_dockers_resolver_address_leads_to_the_node_and_opens_no_loopback_port(made):
+    # otherwise the node's own rules would see the packets between the two
+    for setting in Path("/proc/sys/net/bridge").glob("bridge-nf-call-ip*"):
+        setting.write_text("0")
+    members = {name: Membership(name=name, segments=("back",)) for name in (DB, API)}
+    db, api = made.attach(dict.fromkeys(members, ()), members)
+    with (
+        socket_in("/proc/thread-self/ns/net") as name_server,
+        socket_in(db.namespace) as client,
+        socket_in(api.namespace) as peer,
+    ):
+        name_server.bind((f"::ffff:{BRIDGE.gateway}", 53))
+        client.bind(("::ffff:127.0.0.1", 80))
+        for end in (name_server, client):
+            end.settimeout(20)
+        client.sendto(b"?", ("::ffff:127.0.0.11", 53))
+        query, sender = name_server.recvfrom(1)
+        assert sender[0] == f"::ffff:{db.address}"
+        name_server.sendto(query, sender)
+        assert client.recvfrom(1)[1][:2] == ("::ffff:127.0.0.11", 53)
+
+        in_api = ("nsenter", f"--net={api.namespace}")
+        run(*in_api, "ip", "address", "delete", "127.0.0.1/8", "dev", "lo")
+        run(*in_api, "nft", "flush", "ruleset")
+        run(*in_api, "ip", "route", "add", "127.0.0.1", "via", db.address)
+        peer.sendto(b"!", ("::ffff:127.0.0.1", 80))
+        # a packet that is dropped leaves nothing to wait for
+        client.settimeout(0.1)
+        pytest.raises(TimeoutError, client.recv, 1)
+        run("nsenter", f"--net={db.namespace}", "nft", "flush", "chain", "ip", BRIDGE.table, "guard")
+        peer.sendto(b"!", ("::ffff:127.0.0.1", 80))
+        client.settimeout(20)
+        assert client.recv(1) == b"!"
+
+
 def test_a_member_is_not_connected_without_its_rules(made, monkeypatch):
     with monkeypatch.context() as patch, pytest.raises(NetworkProblem, match="segments need"):
         patch.setattr("daemon.node.network.networks.segment_rules", lambda *_: "refused")
