@@ -75,6 +75,8 @@ def start_error(error: DriverError, image: str) -> DriverError:
         return DriverError(f"{where} is taken by another program on this node: {text}", recoverable=True)
     if error.status == 404 and "no such image" in low:
         return DriverError(f"image {image} was removed from this node: {text}", recoverable=True)
+    if "catatonit" in low:
+        return DriverError(f"`init` needs the program catatonit on this node; install its package: {text}")
     is_missing = "no such file or directory" in low and "exec" in low and "container-init" not in low
     if "executable file not found" in low or is_missing:
         return DriverError(f"the command is not in image {image}: {text}")

@@ -26,6 +26,12 @@ def refuse_commas(mounts: Sequence[dict[str, Any]]) -> None:
                 )
 
 
+def set_tmpfs_modes(mounts: Sequence[dict[str, Any]]) -> None:
+    """Docker takes the mode 0 for its default, and Podman for a directory that only root can use."""
+    for options in (mount["TmpfsOptions"] for mount in mounts if "TmpfsOptions" in mount):
+        options["Mode"] = options["Mode"] or 0o1777
+
+
 async def create_volumes(engine: Engine, mounts: Sequence[dict[str, Any]]) -> None:
     """Create the missing volumes that have a driver, as Docker does with the container. Raises: DriverError."""
     for mount in mounts:

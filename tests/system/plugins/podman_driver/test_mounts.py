@@ -2,6 +2,7 @@
 
 import io
 import tarfile
+from functools import partial
 
 import pytest
 
@@ -35,17 +36,17 @@ def image(client):
     assert (client.volumes()["Volumes"], client.containers(all=True)) == before
 
 
+def play_as_docker(podman_engine, tmp_path, story, **settings):
+    """A Compose project has `docker` tasks, also where Podman is behind Docker's socket."""
+    contract = OnPodman()
+    contract.driver_class = DockerDriver
+    contract.settings = {"endpoint": podman_engine.endpoint, **settings}
+    contract.play(tmp_path, story)
+
+
 @pytest.fixture(params=["podman", "docker"])
 def play_either(request, play, podman_engine, tmp_path):
-    """A Compose project has `docker` tasks, also where Podman is behind Docker's socket."""
-
-    def play_docker(story, **settings):
-        contract = OnPodman()
-        contract.driver_class = DockerDriver
-        contract.settings = {"endpoint": podman_engine.endpoint, **settings}
-        contract.play(tmp_path, story)
-
-    return play if request.param == "podman" else play_docker
+    return play if request.param == "podman" else partial(play_as_docker, podman_engine, tmp_path)
 
 
 @pytest.fixture
@@ -105,11 +106,17 @@ def test_a_named_volume_gets_the_options_of_its_driver(podman_engine, client, vo
         with pytest.raises(DriverError, match="needs a name"):
             await bench.driver.start(bench.task(shell("true", mount=[mount | {"source": ""}])))
 
-    contract = OnPodman()
-    contract.driver_class = DockerDriver
-    contract.settings = {"endpoint": podman_engine.endpoint, "volumes": {"enabled": True}}
-    contract.play(tmp_path, story)
+    play_as_docker(podman_engine, tmp_path, story, volumes={"enabled": True})
     client.remove_volume("share")
+
+
+@pytest.mark.parametrize(("options", "mode"), [({"size": 2**20}, "1777"), ({"mode": 0o700}, "700")])
+def test_a_tmpfs_has_the_mode_that_docker_gives_it(podman_engine, tmp_path, options, mode):
+    async def story(bench):
+        mount = {"type": "tmpfs", "target": "/cache", "tmpfs_options": options}
+        assert await output(bench, "stat -c %a /cache", mount=[mount]) == f"{mode}\n"
+
+    play_as_docker(podman_engine, tmp_path, story)
 
 
 def test_the_path_in_the_container_cannot_name_another_source(play_either, volume, tmp_path):

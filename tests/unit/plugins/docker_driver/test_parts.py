@@ -343,6 +343,7 @@ def test_pull_errors(text: str, words: str, recoverable: bool) -> None:
             True,
         ),
         (EngineError('exec: "x": executable file not found in $PATH', status=400), "not in image img", False),
+        (EngineError('exec: "catatonit": executable file not found', status=500), "`init` needs", False),
         (EngineError("No command specified", status=400), "has no command of its own", False),
         (EngineError("No such image: sha256:1", status=404), "was removed", True),
         (EngineError("network mine not found", status=404), "no such network", False),
