@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import uuid
 from pathlib import Path
 
 import pytest
@@ -30,10 +31,12 @@ JOBS = {
     "works": ("echo half$((1))way >&2; echo $((6 * 7))", "memory = 32"),
     "fails": ("echo no$((1))input >&2; exit 3", "memory = 32"),
     "huge": ("true", "memory = 9000000"),
+    "daily": ("echo $NOMAD_ALLOC_ID", "memory = 32"),
 }
 DAG = """
 import json, os
 from airflow.providers.nomad.operators.job import NomadJobOperator
+from airflow.providers.nomad.operators.task import NomadTaskOperator
 from airflow.sdk import DAG, task
 
 def record(name, outcome):
@@ -47,10 +50,17 @@ def failed(context):
 def follows(result):
     record("works", {"result": result})
 
+@task
+def compares(first, second):
+    record("daily", [first, second])
+
 with DAG("reports", default_args={"on_failure_callback": failed}):
     follows(NomadJobOperator(task_id="works", template_path="works.nomad.hcl").output)
     NomadJobOperator(task_id="fails", template_path="fails.nomad.hcl")
     NomadJobOperator(task_id="huge", template_path="huge.nomad.hcl")
+    monday, tuesday = (NomadTaskOperator(task_id=day, template_path="daily.nomad.hcl") for day in ("mon", "tue"))
+    monday >> tuesday
+    compares(monday.output, tuesday.output)
 """
 
 
@@ -133,6 +143,8 @@ def test_the_operator_gets_output_result_and_failure_and_gives_up(airflow, clust
     outcomes = {file.stem: json.loads(file.read_text()) for file in Path(home).glob("*.outcome")}
     assert outcomes.keys() == JOBS.keys(), log[-9000:]
     assert outcomes["works"] == {"result": "42"}
+    # the manual's operator runs the same file again
+    assert len({uuid.UUID(alloc_id) for alloc_id in outcomes["daily"]}) == 2
     for job, line in (("works", "42"), ("works", "half1way"), ("fails", "no1input")):
         assert re.search(rf"\[job: {job}\]\[alloc: \S+\] {line}\b", log)
     assert "Exit Code: 3" in outcomes["fails"]["error"]
