@@ -292,6 +292,15 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         return "bridge" if mode in ("", "default") else mode
 
     @property
+    def has_bind_mounts(self) -> bool:
+        """Whether the `config` of a container has a `mount` of that type."""
+        values = (task.config.get(key, ()) for task in self.tasks for key in ("mount", "mounts"))
+        blocks = (
+            block for value in values for block in (value if isinstance(value, list | tuple) else [value])
+        )
+        return any(isinstance(block, dict) and block.get("type") == "bind" for block in blocks)
+
+    @property
     def uses_default_engine_network(self) -> bool:
         return any(self.engine_network(task) == "bridge" for task in self.tasks)
 
@@ -377,6 +386,8 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
 
 SUBMITTER_SINCE = 3
 RESTRICTED_SINCE = 4
+#: older nodes may follow a link that a task has put in place of the source of a bind mount.
+RESTRICTED_BINDS_SINCE = 6
 
 
 class Job(Wire, frozen=True, kw_only=True):

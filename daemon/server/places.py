@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from daemon.api.rights import Rights
 from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_refusal
 from daemon.model.errors import InvalidInput
-from daemon.model.job import RESTRICTED_SINCE, Job
+from daemon.model.job import RESTRICTED_BINDS_SINCE, RESTRICTED_SINCE, Job
 from daemon.model.scopes import ALL, Namespace
 from daemon.model.volume import MKDIR, OPERATIONS_SINCE, DynamicVolume
 from daemon.server.context import ServerContext
@@ -60,6 +60,7 @@ def beyond_limits(state: State, job: Job, space: Namespace, *, is_stored: bool) 
     problems = [str(each) for each in check_limits(job, space, is_exempt=is_exempt)]
     if space.restricted:
         problems += _host_paths(state, job)
+        problems += _unconfined_binds(state, job)
     if space.restricted and not is_exempt:
         problems += memory_beyond_quota(state, job)
     return problems
@@ -94,6 +95,18 @@ def refusal(what: str, problems: list[str], of_places: list[str]) -> InvalidInpu
     """The error for work that is not accepted. Of `of_places`, the audit log records all but typing errors."""
     limits = [each for each in of_places if not each.startswith(_MISSING)]
     return InvalidInput(f"{what}: " + "; ".join(problems), problems=problems, limits=limits)
+
+
+def _unconfined_binds(state: State, job: Job) -> Iterator[str]:
+    """Only a node of that level confines them, and only for a version that is marked as restricted."""
+    for group in job.task_groups:
+        if not group.has_bind_mounts:
+            continue
+        where = f'group "{group.name}": a bind mount in a restricted namespace'
+        if state.feature_level < RESTRICTED_BINDS_SINCE:
+            yield f"{where} needs version 0.6 on all servers; `encamp cluster status` shows their versions"
+        elif not job.restricted:
+            yield f"{where} needs a version that was submitted after the restriction; run the job again"
 
 
 def _host_paths(state: State, job: Job) -> Iterator[str]:

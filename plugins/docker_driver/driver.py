@@ -111,7 +111,7 @@ class DockerDriver(Driver):
             self.engine,
             self.images,
             self.settings,
-            self.make_pins(context.data_dir / "binds"),
+            Pins(context.data_dir / "binds", is_local=bool(self.engine.address.socket_path)),
             SharedParent(
                 context.supervisor if self.engine.address.socket_path else None, self.name, self.logger
             ),
@@ -142,10 +142,6 @@ class DockerDriver(Driver):
     def read_settings(self, block: dict[str, Any]) -> DockerSettings:
         """The agent's plugin block."""
         return decode(DockerSettings, block)
-
-    def make_pins(self, directory: Path) -> Pins:
-        """What keeps the sources of mounts from being changed."""
-        return Pins(directory, is_local=bool(self.engine.address.socket_path))
 
     async def read_config(self, task: TaskConfig) -> DockerConfig:
         """The task's config block. Raises: ConfigError, DriverError."""

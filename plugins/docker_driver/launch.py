@@ -27,7 +27,7 @@ from plugins.docker_driver.facts import exposed_port, is_podman, start_error
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.mounts import keep_anonymous, mount_targets, take_fills
 from plugins.docker_driver.pause_container import PauseContainers
-from plugins.docker_driver.pins import Pins, check_places
+from plugins.docker_driver.pins import DOCKER, PODMAN, Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import EngineError, line_error
 from plugins.docker_driver.units import duration_s
@@ -217,6 +217,7 @@ class Launcher:
         self._making.add(name)
         try:
             info = await self.engine.info()
+            self.pins.engine = PODMAN if is_podman(info) else DOCKER
             config = await self._with_image_port(task.id, config, image_id)
             if self.needs_pause_container and joins_allocation(task, config):
                 await self.pause_containers.ensure(task)
@@ -249,6 +250,7 @@ class Launcher:
         """Do what the engine does not do when it creates the container."""
         if is_podman(info):
             podman_mounts.refuse_commas(host["Mounts"])
+            podman_mounts.set_tmpfs_modes(host["Mounts"])
             if fills := take_fills(host, only_read_only=False):
                 await podman_mounts.fill(self.engine, image_id, fills)
             await podman_mounts.create_volumes(self.engine, host["Mounts"])

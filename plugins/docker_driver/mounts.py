@@ -249,13 +249,32 @@ def _host_path(
     return hold(str(alloc_root), "/".join(inside), make)
 
 
+def _own_file(task: TaskConfig, source: str, what: str, hold: Hold) -> str:
+    """The source of a restricted namespace's bind, whatever host paths the agent allows. Raises: DriverError."""
+    parts = PurePosixPath(source).parts
+    if parts[0] not in ("local", "secrets") or ".." in parts:
+        raise DriverError(f"{what}: a restricted namespace may bind only paths below local/ and secrets/")
+    root, task_folder = os.path.split(task.task_dir)
+    inside = "/".join((task_folder, *parts))
+    held = hold(root, inside, False)
+    if held == as_it_is(root, inside, False):
+        raise DriverError(
+            f"{what}: a restricted namespace gets bind mounts only from an agent that runs as root, in the "
+            "mount namespace of the container engine; use a volume"
+        )
+    return held
+
+
 def _mount(
     task: TaskConfig, block: MountBlock, settings: DockerSettings, ways: tuple[Resolve, Hold]
 ) -> dict[str, Any]:
     mount: dict[str, Any] = {"Type": block.type, "Target": block.target, "ReadOnly": block.readonly}
     if block.type == "bind":
         what = f"mount of {block.target}"
-        mount["Source"] = _host_path(task, block.source, what, settings, ways, read_only=block.readonly)
+        if task.restricted:
+            mount["Source"] = _own_file(task, block.source, what, ways[1])
+        else:
+            mount["Source"] = _host_path(task, block.source, what, settings, ways, read_only=block.readonly)
         wanted = block.bind_options.propagation if block.bind_options else ""
         mount |= _propagation(wanted)
     elif block.type == "volume":

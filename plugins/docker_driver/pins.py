@@ -23,17 +23,19 @@ from plugins.folder import Folder
 from plugins.private import private_directory
 
 #: processes of an engine that resolve sources.
-_ENGINE = ("dockerd", "containerd")
+DOCKER, PODMAN = ("dockerd", "containerd"), ("podman",)
 
 
-def sees_our_mounts(engine: Sequence[str] = _ENGINE) -> bool:
+def sees_our_mounts(engine: Sequence[str] = DOCKER) -> bool:
     """True when all engines on this machine are sure to see the driver's mounts. `engine`: names of its processes."""
     ours = os.readlink("/proc/self/ns/mnt")
+    our_pids = os.readlink("/proc/self/ns/pid")
     found = set()
     with Folder.at("/proc") as processes:
         for pid in filter(str.isdecimal, processes.names()):
             with suppress(OSError), open(f"/proc/{pid}/comm") as name:
-                if name.read().strip() in engine:
+                # a task can give its processes any name
+                if name.read().strip() in engine and os.readlink(f"/proc/{pid}/ns/pid") == our_pids:
                     found.add(os.readlink(f"/proc/{pid}/ns/mnt"))
     return found == {ours}
 
@@ -53,9 +55,10 @@ def check_places(task_dir: Path) -> None:
 class Pins:
     """All mounts that are held for one engine's containers, by the containers' names."""
 
-    def __init__(self, directory: Path, *, is_local: bool, engine: Sequence[str] = _ENGINE) -> None:
+    def __init__(self, directory: Path, *, is_local: bool) -> None:
         self._directory = directory
-        self._engine = engine
+        #: the names of the engine's processes.
+        self.engine: Sequence[str] = DOCKER
         self._is_local = is_local
 
     def hold(self, container: str, root: str, inside: str, make: bool) -> str:
@@ -63,7 +66,7 @@ class Pins:
 
         `make`: create a missing directory, as the engine would. Raises: DriverError; OSError.
         """
-        if not inside or not (self._is_local and mounts.can_mount() and sees_our_mounts(self._engine)):
+        if not inside or not (self._is_local and mounts.can_mount() and sees_our_mounts(self.engine)):
             return f"{root}/{inside}".rstrip("/")
         private_directory(self._directory)
         *parts, last = inside.split("/")

@@ -9,7 +9,6 @@ Not here: pods. Tasks of an allocation share a network by `network_mode = "task:
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Any, ClassVar
 
 import msgspec
@@ -19,7 +18,6 @@ from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import GPU_VARIABLE, LABEL_ALLOC, LABEL_TASK, joins_allocation
 from plugins.docker_driver.driver import DockerDriver
 from plugins.docker_driver.launch import Launcher
-from plugins.docker_driver.pins import Pins
 from plugins.docker_driver.settings import DockerSettings
 from plugins.driver import DriverContext, DriverError, Fingerprint, TaskConfig
 from plugins.podman_driver.config import PodmanConfig, Translated
@@ -90,10 +88,6 @@ class PodmanDriver(DockerDriver):
         settings = decode(PodmanSettings, block)
         self._dns_servers = settings.dns_servers
         return settings.as_docker()
-
-    def make_pins(self, directory: Path) -> Pins:
-        """The same as for docker; here the process that mounts is podman's."""
-        return Pins(directory, is_local=True, engine=("podman",))
 
     async def read_config(self, task: TaskConfig) -> DockerConfig:
         """The task's config block, for the docker driver. Raises: ConfigError, DriverError."""

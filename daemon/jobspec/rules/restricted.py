@@ -24,6 +24,9 @@ from daemon.model.service import ALLOC_MODES, Service
 
 Test = Callable[[Any], bool]
 _WHERE = "in a restricted namespace"
+#: no part of it is `.` or `..`.
+_OWN_PATH = re.compile(r"(local|secrets)(/\.*[\w@+-][\w.@+-]*)+")
+_MOUNT_ADVICE = "mount a volume, a tmpfs, or a path below local/ or secrets/; see `encamp help namespaces`"
 
 
 def _any(names: str) -> dict[str, Test]:
@@ -39,10 +42,21 @@ def _each(test: Test) -> Test:
     return lambda value: all(map(test, value if isinstance(value, list | tuple) else [value]))
 
 
-def _is_tmpfs(mount: Any) -> bool:
-    # even a relative source is no exception: the task can replace it by a link, which some nodes follow
-    known = {"type", "target", "readonly", "tmpfs_options"}
-    return isinstance(mount, Mapping) and mount.get("type") == "tmpfs" and mount.keys() <= known
+def _is_own_mount(mount: Any) -> bool:
+    """A tmpfs, an anonymous volume, or a bind of the task's own files, which nodes mount without following a link."""
+    if not isinstance(mount, Mapping):
+        return False
+    keys = mount.keys() - {"type", "target", "readonly"}
+    kind = mount.get("type")
+    if kind == "bind":
+        return keys == {"source"} and _OWN_PATH.fullmatch(str(mount["source"])) is not None
+    if kind == "volume":
+        return keys <= {"volume_options"} and _each(_is_only_no_copy)(mount.get("volume_options", ()))
+    return kind == "tmpfs" and keys <= {"tmpfs_options"}
+
+
+def _is_only_no_copy(options: Any) -> bool:
+    return isinstance(options, Mapping) and options.keys() <= {"no_copy"}
 
 
 _ISOLATED = {
@@ -66,7 +80,7 @@ ALLOWED: dict[str, dict[str, Test]] = {
         **_CONTAINER,
         **_any("work_dir interactive group_add healthchecks dns_servers dns_search_domains dns_options"),
         **_any("cpus pull_policy"),
-        **dict.fromkeys(("mount", "mounts"), _each(_is_tmpfs)),
+        **dict.fromkeys(("mount", "mounts"), _each(_is_own_mount)),
     },
     "podman": _CONTAINER | _any("working_dir tmpfs dns"),
     "mock_driver": _any("run_for exit_code stdout_string stderr_string"),
@@ -147,9 +161,9 @@ def _check_driver(task: Task, report: Report) -> None:
     for key, value in task.config.items():
         if key not in allowed or not allowed[key](value):
             what = "this value" if key in allowed else "this key"
-            report.below("config").error(
-                key, f"{what} is not allowed {_WHERE}", "see `encamp help namespaces`"
-            )
+            is_mount = key in ("mount", "mounts", "volumes")
+            advice = _MOUNT_ADVICE if is_mount else "see `encamp help namespaces`"
+            report.below("config").error(key, f"{what} is not allowed {_WHERE}", advice)
 
 
 def _check_files(task: Task, report: Report) -> None:

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import RESTRICTED_BINDS_SINCE, Job, TaskGroup
 from daemon.model.levels import ATTRIBUTE, LEVEL, OLDEST, Newer, newest
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.addresses import is_own, offering
@@ -169,10 +169,12 @@ def level_needed(job: Job, group: TaskGroup) -> Newer:
     csi = Newer(3, "CSI volumes") if group.volumes and group.csi_requests else OLDEST
     expands = group.services and any(connect.expands_addresses for _, connect in group.connects)
     mesh = Newer(4, "${...} in an address of a sidecar") if expands else OLDEST
+    has_binds = job.restricted and group.has_bind_mounts
+    binds = Newer(RESTRICTED_BINDS_SINCE, "bind mounts in a restricted namespace") if has_binds else OLDEST
     if group.sticky_node or group.keep_anonymous_volumes:
         # a key that protects data must not make the group leave an older node that has its data
         group = replace(group, sticky_node=False, keep_anonymous_volumes=False)
-    return max(newest(group), newest(job, besides="task_groups"), csi, mesh)
+    return max(newest(group), newest(job, besides="task_groups"), csi, mesh, binds)
 
 
 def _knowing(fleet: Fleet, level: int) -> Mask:

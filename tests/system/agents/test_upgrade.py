@@ -345,3 +345,27 @@ def test_fail_on_oom_is_never_dropped_by_an_old_server_or_node(upgrade: Upgrade)
         upgrade.upgrade(cluster.members[name])
     upgrade.accepted("strict", "server1", upgrade.new, **strict)
     assert upgrade.where("strict") == {"node1"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [5])
+def test_a_restricted_namespace_gets_no_bind_mount_while_a_server_is_old(upgrade: Upgrade) -> None:
+    cluster = upgrade.cluster
+    spec, job = upgrade.directory / "red.hcl", upgrade.directory / "binds.hcl"
+    spec.write_text('name = "red"\nrestricted = true')
+    mount = 'image = "web"\nmount {\n type = "bind"\n source = "local/a"\n target = "/a"\n}'
+    job.write_text(service(driver="docker").replace("config {", f"config {{\n{mount}"))
+
+    def encamp(*words: str) -> Any:
+        return cluster.run(*words, server="server1", environment=upgrade.new)
+
+    def submit() -> Any:
+        return encamp("job", "run", "-detach", "-namespace", "red", str(job))
+
+    for name in ("server1", "server2"):
+        upgrade.upgrade(cluster.members[name])
+    wait_for("the namespace", lambda: not encamp("namespace", "apply", str(spec)).returncode, 40)
+    refused = submit()
+    assert refused.returncode and "in a restricted namespace" in refused.stderr, refused
+    upgrade.upgrade(cluster.members["server3"])
+    wait_for("the job", lambda: not submit().returncode, 60, lambda: logs(cluster))

@@ -107,6 +107,12 @@ def checked(**check):
     [
         {"config": {"network_mode": "bridge", "privileged": False, "security_opt": ["no-new-privileges"]}},
         {"config": {"mount": [{"type": "tmpfs", "target": "/t"}]}, "user": "root", "networks": ()},
+        {
+            "config": {
+                "mount": {"type": "bind", "source": "local/0-conf/.env", "target": "/t", "readonly": True}
+            }
+        },
+        {"config": {"mounts": [{"type": "volume", "target": "/t", "volume_options": [{"no_copy": True}]}]}},
         {"driver": "exec", "config": {"pid_mode": "private"}, "networks": (Network(mode="none"),)},
         {"artifacts": (Artifact(source="https://files.example/${NOMAD_META_v}.tgz"),)},
         {"services": checked()},
@@ -134,6 +140,20 @@ def test_a_restricted_namespace_allows(task):
             }
         },
         {"config": {"mount": {"type": "${NOMAD_META_x}", "target": "/t"}}},
+        *(
+            {"config": {"mount": {"type": "bind", "source": source, "target": "/t"}}}
+            for source in (
+                "/local/a",
+                "local/../../a",
+                "secrets/..",
+                "local/${NOMAD_META_x}",
+                "../alloc/a",
+                "local/a\n",
+            )
+        ),
+        {"config": {"mount": {"type": "bind", "source": "local/a", "target": "/t", "bind_options": {}}}},
+        {"config": {"mount": {"type": "volume", "source": "theirs", "target": "/t"}}},
+        {"config": {"mount": {"type": "volume", "target": "/t", "volume_options": {"driver_config": {}}}}},
         {"driver": "exec", "networks": ()},
         {"driver": "java", "user": "postgres"},
         {"driver": "exec", "templates": (Template(data="x", uid=0),)},

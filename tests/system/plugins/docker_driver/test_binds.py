@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from plugins.docker_driver.create import container_name
 from plugins.docker_driver.driver import DockerDriver
@@ -13,6 +14,7 @@ from plugins.docker_driver.pins import sees_our_mounts
 from plugins.driver import DriverError
 from plugins.mounts import mounts_below
 from tests.support.dockerkit import Drivers, MakeTask, log_text
+from tests.support.images import BUSYBOX
 from tests.system.plugins.docker_driver.test_features import END_S, output
 
 pytestmark = [pytest.mark.docker, pytest.mark.root]
@@ -95,3 +97,43 @@ async def test_directories_that_were_replaced_are_not_mounted(
     secrets.symlink_to("/etc")
     with pytest.raises(DriverError, match="web/secrets of the allocation is not a directory any more"):
         await driver.start(task)
+
+
+def restricted_bind(make_task, source):
+    mount = {"type": "bind", "source": source, "target": "/x"}
+    return replace(make_task("cat /x", config={"mount": [mount]}), restricted=True)
+
+
+async def start_with_local_image(driver, task):
+    """`start` would pull the image again for a restricted namespace."""
+    await driver.launcher.make(container_name(task.id), task, await driver.read_config(task), BUSYBOX)
+
+
+@pytest.mark.parametrize("source", ["local/link", "local/folder/passwd", "/etc/passwd", "local/../private"])
+async def test_a_restricted_namespace_binds_nothing_of_the_host_although_the_agent_allows_it(
+    drivers, make_task, source
+):
+    driver = drivers.make(volumes={"enabled": True})
+    task = restricted_bind(make_task, source)
+    Path(task.task_dir, "local/link").symlink_to("/etc/passwd")
+    Path(task.task_dir, "local/folder").symlink_to("/etc")
+    with pytest.raises(DriverError, match="symbolic link|only paths below"):
+        await start_with_local_image(driver, task)
+
+
+async def test_a_restricted_namespace_gets_no_bind_that_is_not_held(driver, make_task, monkeypatch):
+    monkeypatch.setattr("plugins.mounts.can_mount", lambda: False)
+    task = restricted_bind(make_task, "local/file")
+    Path(task.task_dir, "local/file").touch()
+    with pytest.raises(DriverError, match="runs as root"):
+        await start_with_local_image(driver, task)
+
+
+async def test_a_task_cannot_pass_for_an_engine_that_does_not_see_the_mounts(driver, make_task):
+    task = make_task("printf dockerd >/proc/$$/comm; echo renamed; sleep 1000 & wait")
+    await driver.start(task)
+    async with asyncio.timeout(END_S):
+        while "renamed" not in log_text(task):
+            await asyncio.sleep(0.05)
+    assert sees_our_mounts()
+    await driver.destroy(task.id)

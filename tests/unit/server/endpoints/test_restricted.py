@@ -9,6 +9,7 @@ from daemon.api import catalog as api
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
+from daemon.model.node import DriverInfo
 from daemon.model.policies import ParameterizedConfig
 from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec
 from daemon.model.resources import DeviceRequest, Resources
@@ -113,6 +114,24 @@ async def test_memory_max_does_not_escape_a_quota_of_memory(kit, most):
         await kit.run(job)
     await restrict(kit, restricted=False, quota="q")
     assert "exceeds the 100 MB" in (await kit.run(job)).warnings[0]
+
+
+async def test_a_bind_of_its_own_files_runs_only_where_a_node_confines_it(kit):
+    drivers = {"docker": DriverInfo(detected=True, healthy=True)}
+    for name, level in (("n1", "5"), ("n2", "6")):
+        await kit.node(
+            name, drivers=drivers, attributes={"encamp.feature_level": level, "kernel.name": "linux"}
+        )
+    mount = {"type": "bind", "source": "local/nginx.conf", "target": "/etc/nginx.conf"}
+    job = red(count=4, task={"driver": "docker", "config": {"image": "nginx", "mount": [mount]}})
+    await kit.run_and_settle(job)
+    assert [alloc.node_name for alloc in kit.server.context.state.allocs_by_job("red", "web")] == 4 * ["n2"]
+
+    await restrict(kit, restricted=False)
+    await kit.run(job)
+    await restrict(kit)
+    with pytest.raises(InvalidInput, match="submitted after the restriction"):
+        await do(kit, api.JOB_SCALE, job_id="web", count=5)
 
 
 async def test_a_job_of_an_earlier_version_keeps_its_limits_until_it_changes(kit):
