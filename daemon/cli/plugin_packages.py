@@ -8,6 +8,7 @@ from __future__ import annotations
 import fcntl
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -47,8 +48,8 @@ def install(requirement: str, wheel_folders: Sequence[Path]) -> tuple[str, packa
     """Returns the package's name too. Raises: Conflict, InvalidInput."""
     if find_spec("pip") is None:
         raise Conflict(
-            f"plugins are installed with pip, which this Python lacks. Run `uv pip install --python {sys.executable} "
-            f"pip` or `{sys.executable} -m ensurepip`, and try again"
+            f"plugins are installed with pip, which this Python lacks. Run `uv pip install --python {sys.prefix} "
+            f"pip` or `{shlex.join(python_command('ensurepip'))}`, and try again"
         )
     with _workplace() as work:
         staged = work / "new"

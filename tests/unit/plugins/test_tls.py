@@ -57,7 +57,7 @@ async def test_both_clients_of_the_engine_trust_exactly_the_given_ca(strict_defa
     )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "server.pem")
-    web = Web({"/version": VERSION})
+    web = Web({"/version": VERSION, "/v1.44/info": b"{}"})
     web.socket = context.wrap_socket(web.socket, server_side=True)
     engine = Engine(Address(url=f"tcp://127.0.0.1:{web.server_address[1]}", ca=str(tmp_path / "ca.pem")))
     try:
