@@ -612,6 +612,27 @@ async def test_only_a_shutdown_does_not_wait_for_a_database_that_cannot_move(use
 
 
 @thorough
+@story(DATABASE)
+async def test_a_shutdown_does_not_wait_for_what_is_colocated_with_such_a_database(user):
+    job = service_job(DATABASE)
+    [database] = job.task_groups
+    tasks = tuple(replace(task, volume_mounts=()) for task in database.tasks)
+    web = replace(database, name="web", count=2, volumes={}, tasks=tasks, services=())
+    await user.run_job(replace(job, colocate=True, task_groups=(database, web)))
+    await user.until(lambda: len(user.tasks) == 3)
+    await asyncio.sleep(60)
+    node = next(node for node in user.cluster.nodes if node.machine is user.tasks[0].machine)
+    request = api.NodeDrainRequest(
+        node_id=node.identity.node_id,
+        drain_spec=api.DrainSpec(deadline_ns=120 * SECOND),
+        meta=drain_meta(took_work=True, machine="stopping"),
+    )
+    await user.call(api.NODE_DRAIN, request)
+    await asyncio.sleep(40)
+    assert not user.tasks
+
+
+@thorough
 @pytest.mark.parametrize("machine", ["stopping", "", "running"])
 @story(SINGLE)
 async def test_a_node_that_has_left_is_missed_unless_an_operator_has_stopped_its_unit(user, machine):

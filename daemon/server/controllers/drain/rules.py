@@ -9,7 +9,8 @@ marked allocation, with the stop and the placement in one plan.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - With `move_volumes`, it also lasts until the volume controller has moved the node's volumes.
 - System work is marked when everything else has ended, and its routes have an instance on another node.
-- Before a shutdown, a single instance that cannot leave its volume stops together with the system work.
+- Before a shutdown, a single instance that cannot leave its volume, and all that is colocated with it, stops
+  together with the system work.
 - A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -210,7 +211,7 @@ def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Ste
     assert drain is not None
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
     has_volumes = drain.move_volumes and state.volumes.to_drain(node.id)
-    immovable = _immovable_at_shutdown(state, node)
+    immovable = _immovable_at_shutdown(state, node, live)
     has_work_to_move = len(system) + len(immovable) != len(live) or has_volumes
     if has_work_to_move or any(_data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)):
         return False
@@ -224,13 +225,17 @@ def _try_to_finish(state: State, node: Node, live: list[Allocation], result: Ste
     for alloc in leaving:
         _mark_once(alloc, MOVE, result)
     for alloc in immovable:
+        _mark_once(alloc, MOVE, result)
         _add_job_of(alloc, to=result.forced)
     result.done[node.id] = drain.started_at_ns
     return True
 
 
-def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
-    """Single instances whose volume exists only here. To wait for room for them would only delay the shutdown."""
+def _immovable_at_shutdown(state: State, node: Node, live: list[Allocation]) -> list[Allocation]:
+    """Single instances whose volume exists only here, and all that is colocated with them.
+
+    To wait for room for them would only delay the shutdown.
+    """
     if not _shuts_down(node):
         return []
     volumes = state.volumes.all()
@@ -245,6 +250,9 @@ def _immovable_at_shutdown(state: State, node: Node) -> list[Allocation]:
             is_single = group is not None and group.count == 1
             if is_single and alloc.desired_transition.migrate and not alloc.terminal:
                 found[alloc.id] = alloc
+    jobs = (state.job(alloc.namespace, alloc.job_id) for alloc in found.values())
+    colocated = {job.key for job in jobs if job is not None and job.colocate}
+    found |= {alloc.id: alloc for alloc in live if (alloc.namespace, alloc.job_id) in colocated}
     return list(found.values())
 
 
