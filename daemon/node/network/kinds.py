@@ -10,6 +10,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.aio.batches import Batches
+from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import ENGINE_BLOCKED, PRIVATE_PORTS, Node
@@ -182,7 +183,9 @@ class AllNetworks:
 
     async def watch(self, on_change: Callable[[], None]) -> None:
         """Repair the bridge for ever."""
-        await self._bridge.watch(on_change)
+        async with Scope("bridge") as scope:
+            scope.spawn(self._bridge.guard_segments(), "segments")
+            await self._bridge.watch(on_change)
 
     async def watch_engines(self, is_in_use: Callable[[], bool], on_change: Callable[[], None]) -> None:
         """Report for ever what blocks the default networks of Docker and Podman, while a task is in one."""

@@ -4,7 +4,7 @@ Theory: a lease is on disk before anything is made for it, and is removed last. 
 program leaves half-made, `attach` completes it and `detach` removes it. In between, `repair` compares the kernel's
 network with the leases, restores what is missing, and reports what it cannot restore. The bridge and the rules exist as
 long as there is a lease. An abstract socket, which is gone as soon as its process is, tells a second agent on the same
-machine that the bridge is in use. All methods but `watch` block, and may be called from several threads.
+machine that the bridge is in use. All methods but the coroutines block, and may be called from several threads.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import shutil
 import socket
 import threading
 from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from pathlib import Path
 
 import msgspec
@@ -23,7 +23,7 @@ import msgspec
 from daemon.model.addresses import is_loopback
 from daemon.model.node import BRIDGE_BLOCKED, CUT_OFF, CUT_OFF_CAUSE, Node, NodeNetwork
 from daemon.model.resources import AllocatedPort, DNSConfig
-from daemon.node.network import kernel, links, networkd, programs
+from daemon.node.network import kernel, links, networkd, programs, rule_events
 from daemon.node.network.blockage import dns_blocker, why_blocked
 from daemon.node.network.drift import Drift, Recurrences, wanted_sysctls
 from daemon.node.network.firewall import forwarding, no_forwarding
@@ -48,7 +48,7 @@ from daemon.node.network.plan import Mapping as PortMapping
 from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.repair import repair_links
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
-from daemon.node.network.segments import segment_rules, segment_tables
+from daemon.node.network.segments import segment_rules, segment_tables, table_name
 from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
@@ -520,6 +520,21 @@ class Networks:
             if not self.problem:
                 await asyncio.to_thread(self.repair)
                 self._overlap = "" if self._leases else await asyncio.to_thread(self._conflict)
+
+    async def guard_segments(self) -> None:
+        """Restore their rules as soon as another program removes them: until then, the segments are open."""
+        if self.problem:
+            return
+        async with aclosing(rule_events.changes_of(table_name(self.bridge))) as changes:
+            async for _ in changes:
+                await asyncio.to_thread(self._try, self._restore_segments)
+
+    def _restore_segments(self) -> None:
+        with self._lock:
+            tables = segment_tables(self.bridge, self._leases.values())
+            if tables and not programs.rules(tables):
+                self._restore_rules()
+                log.warning("bridge network: the nftables rules of the segments are missing; repaired")
 
     def close(self) -> None:
         """Let another agent have the bridge. The networks stay. Idempotent."""

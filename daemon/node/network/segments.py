@@ -42,8 +42,12 @@ def segment_tables(bridge: Bridge, leases: Iterable[Lease]) -> list[str]:
     return [_table(bridge, family) for family in ("bridge", "inet")] if has_members else []
 
 
+def table_name(bridge: Bridge) -> str:
+    return f"{bridge.name}-segments"
+
+
 def _table(bridge: Bridge, family: str) -> str:
-    return f"{family} {bridge.name}-segments"
+    return f"{family} {table_name(bridge)}"
 
 
 def _bridged(bridge: Bridge, members: list[Lease], internal: list[Lease]) -> list[tuple[str, int, list[str]]]:

@@ -1,12 +1,15 @@
 """Who reaches whom on a bridge with segments, in a network of the test's own."""
 
+import asyncio
 import os
 import socket
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
+from daemon.aio.scope import Scope
 from daemon.model.resources import AllocatedPort
 from daemon.node.network import programs
 from daemon.node.network.networks import Networks
@@ -129,6 +132,26 @@ def test_dockers_resolver_address_leads_to_the_node_and_opens_no_loopback_port(m
         peer.sendto(b"!", ("::ffff:127.0.0.1", 80))
         client.settimeout(20)
         assert client.recv(1) == b"!"
+
+
+async def test_flushed_rules_return_without_waiting_for_the_next_repair(tmp_path):
+    def has_rules():
+        return run("nft", "list", "tables").count("encamp-segments") == 2
+
+    with own_network(), closing(Networks(BRIDGE, tmp_path)) as networks:
+        # its thread begins in this network
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        networks.open()
+        networks.attach({DB: ()}, MEMBERS)
+        async with Scope("test") as scope:
+            scope.spawn(networks.guard_segments(), "guard")
+            await asyncio.sleep(0)
+            for _ in range(3):
+                run("nft", "flush", "ruleset")
+                async with asyncio.timeout(20):
+                    while not has_rules():
+                        await asyncio.sleep(0.01)
+        networks.detach(MEMBERS)
 
 
 def test_a_member_is_not_connected_without_its_rules(made, monkeypatch):
