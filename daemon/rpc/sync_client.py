@@ -215,8 +215,8 @@ class Connection(Calls):
                 "shows why, and `systemctl start encamp` starts it"
             )
         raise Unavailable(
-            f"no agent responds at {tried}: start one with `encamp agent -dev`, or name its address "
-            "with -address or ENCAMP_ADDR"
+            f"no agent responds at {tried}: start one with `encamp agent -dev`, name its address with "
+            "-address or ENCAMP_ADDR, or import a cluster's invitation with `encamp context import`"
         )
 
     def __enter__(self) -> Connection:

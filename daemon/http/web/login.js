@@ -15,7 +15,8 @@ const PACKED_SECRET = /\xd9\x24([0-9a-f-]{36})/;
 /** Why the last login has failed. */
 let problem = "";
 
-const notAccepted = (error) => `The token is not accepted: ${error?.message}`;
+/** The server's advice, after the semicolon, is for the command line. */
+const notAccepted = (error) => `The token is not accepted: ${error?.message.split("; check -token")[0]}`;
 
 /** Finishes a login that the URL carries, and finds out what the user may do. Throws if HTTP may do nothing. */
 export async function identify() {

@@ -108,9 +108,8 @@ def _check_refused(definition: BlockDef, value: Any, report: Report) -> None:
             continue
         is_repeated = isinstance(member, Child) and member.many
         if isinstance(member.restricted, Refused):
-            report.error(
-                "" if is_repeated else member.name, f"{member.restricted.what} are not allowed {_WHERE}"
-            )
+            what, advice = member.restricted
+            report.error("" if is_repeated else member.name, f"{what} are not allowed {_WHERE}", advice)
         elif isinstance(member, Child) and (block := member.block) is not None:
             children = inner if is_repeated else (inner,)
             if isinstance(inner, dict):
@@ -162,7 +161,9 @@ def _check_driver(task: Task, report: Report) -> None:
         if key not in allowed or not allowed[key](value):
             what = "this value" if key in allowed else "this key"
             is_mount = key in ("mount", "mounts", "volumes")
-            advice = _MOUNT_ADVICE if is_mount else "see `encamp help namespaces`"
+            advice = (
+                _MOUNT_ADVICE if is_mount else "remove it; `encamp help namespaces` lists what is allowed"
+            )
             report.below("config").error(key, f"{what} is not allowed {_WHERE}", advice)
 
 

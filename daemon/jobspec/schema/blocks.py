@@ -41,6 +41,7 @@ class Refused(NamedTuple):
     """A key that jobs in a restricted namespace may not set. `what`: a plural noun for the error message."""
 
     what: str
+    advice: str = ""
 
 
 class Member(Struct, frozen=True, kw_only=True):

@@ -67,6 +67,7 @@ from daemon.model.vault import Vault
 
 IN_PLACE, DESTRUCTIVE, CONDITIONAL = Update.IN_PLACE, Update.DESTRUCTIVE, Update.CONDITIONAL
 ALLOWED, LIMITED = Permitted.ALLOWED, Permitted.LIMITED
+_WRITABLE_PATH = "in a Compose file, add :ro to a relative path, or use a named volume for data"
 NO_DEVICES, NO_CSI_PLUGINS = Refused("devices"), Refused("CSI plugins")
 
 
@@ -460,10 +461,10 @@ VOLUME_MOUNT = job_block("volume_mount", VolumeMount, DESTRUCTIVE, "Mounts a vol
     Key("read_only", "Mount it read-only.", ALLOWED),
     Key("populate", "Fill an empty volume with what the container's image has at `destination`.", ALLOWED, own=True),
     Key("subpath", "Mount only this file or folder of the volume in a container. A missing one becomes a folder.",
-        Refused("subpaths of volumes"), own=True),
+        Refused("subpaths of volumes", _WRITABLE_PATH), own=True),
     Key("seed", "A file or folder in `local/` that each allocation merges into `data` in a dynamic volume. What "
         "a task has changed stays. It needs the `subpath` `data`, or one below that.",
-        Refused("seeds of volumes"), own=True),
+        Refused("seeds of volumes", _WRITABLE_PATH), own=True),
     Key("selinux_label", "Let the engine relabel the volume: `z` for all containers, or `Z` for only this one.",
         Refused("SELinux labels"), default="`z` for a volume that encamp has created"),
     Key("propagation_mode", "How later mounts propagate: `private`, `host-to-task` or `bidirectional`.", LIMITED),
