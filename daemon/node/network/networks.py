@@ -532,7 +532,7 @@ class Networks:
     def _restore_segments(self) -> None:
         with self._lock:
             tables = segment_tables(self.bridge, self._leases.values())
-            if tables and not programs.rules(tables):
+            if tables and not programs.tables().issuperset(tables):
                 self._restore_rules()
                 log.warning("bridge network: the nftables rules of the segments are missing; repaired")
 

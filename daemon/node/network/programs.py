@@ -69,13 +69,19 @@ def nft(script: str) -> None:
     run("nft", "-f", "-", text=script)
 
 
+def tables() -> set[str]:
+    """The tables of nftables, each with its family. Raises: NetworkProblem."""
+    return {line.removeprefix("table ") for line in run("nft", "list", "tables").splitlines()}
+
+
 def rules(tables: Iterable[str]) -> str:
     """These tables as nft lists them; "" when one is missing.
 
     The handles show if a saved table has taken the place of one.
     """
     try:
-        return run("nft", "--handle", "-f", "-", text="".join(f"list table {table}\n" for table in tables))
+        # in one batch, nft 1.0 finds only the last table
+        return "".join(run("nft", "--handle", "list", "table", *table.split()) for table in tables)
     except NetworkProblem:
         return ""
 

@@ -134,7 +134,7 @@ def test_dockers_resolver_address_leads_to_the_node_and_opens_no_loopback_port(m
         assert client.recv(1) == b"!"
 
 
-async def test_flushed_rules_return_without_waiting_for_the_next_repair(tmp_path):
+async def test_flushed_rules_return_without_waiting_for_the_next_repair(tmp_path, caplog):
     def has_rules():
         return run("nft", "list", "tables").count("encamp-segments") == 2
 
@@ -151,7 +151,19 @@ async def test_flushed_rules_return_without_waiting_for_the_next_repair(tmp_path
                 async with asyncio.timeout(20):
                     while not has_rules():
                         await asyncio.sleep(0.01)
+            # sleep: the repair changes the tables too, and must not cause another
+            await asyncio.sleep(0.5)
+        assert caplog.text.count("repaired") <= 3
         networks.detach(MEMBERS)
+
+
+def test_rules_that_are_intact_are_not_written_again(made):
+    made.attach({DB: (), API: ()}, MEMBERS)
+    made.repair()
+    # each rule that is written gets a new handle
+    before = run("nft", "--handle", "list", "ruleset")
+    made.repair()
+    assert run("nft", "--handle", "list", "ruleset") == before
 
 
 def test_a_member_is_not_connected_without_its_rules(made, monkeypatch):
