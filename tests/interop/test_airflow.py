@@ -30,6 +30,7 @@ tls { auto = true }
 JOBS = {
     "works": ("echo half$((1))way >&2; echo $((6 * 7))", "memory = 32"),
     "fails": ("echo no$((1))input >&2; exit 3", "memory = 32"),
+    "absent": ("true", "memory = 32"),
     "huge": ("true", "memory = 9000000"),
     "daily": ("echo $NOMAD_ALLOC_ID", "memory = 32"),
 }
@@ -57,6 +58,7 @@ def compares(first, second):
 with DAG("reports", default_args={"on_failure_callback": failed}):
     follows(NomadJobOperator(task_id="works", template_path="works.nomad.hcl").output)
     NomadJobOperator(task_id="fails", template_path="fails.nomad.hcl")
+    NomadJobOperator(task_id="absent", template_path="absent.nomad.hcl")
     NomadJobOperator(task_id="huge", template_path="huge.nomad.hcl")
     monday, tuesday = (NomadTaskOperator(task_id=day, template_path="daily.nomad.hcl") for day in ("mon", "tue"))
     monday >> tuesday
@@ -101,7 +103,9 @@ def write_home(home, provider_settings):
     (home / "dags/reports.py").write_text(DAG)
     once = "restart { attempts = 0 }\n" + NO_RESCHEDULING
     for name, (script, resources) in JOBS.items():
-        text = job_file(name, script, job=BATCH, group=once, resources=resources)
+        # like a container whose image cannot be pulled, it fails before it has any output
+        task = 'artifact { source = "http://127.0.0.1:1/absent" }' if name == "absent" else ""
+        text = job_file(name, script, job=BATCH, group=once, task=task, resources=resources)
         (home / f"dags/{name}.nomad.hcl").write_text(text)
     settings = configparser.ConfigParser()
     settings.read_string(from_manual("ini"))
@@ -148,6 +152,7 @@ def test_the_operator_gets_output_result_and_failure_and_gives_up(airflow, clust
     for job, line in (("works", "42"), ("works", "half1way"), ("fails", "no1input")):
         assert re.search(rf"\[job: {job}\]\[alloc: \S+\] {line}\b", log)
     assert "Exit Code: 3" in outcomes["fails"]["error"]
+    assert "error" in outcomes["absent"]
     assert "Job huge got killed due to error" in outcomes["huge"]["error"]
     assert "{'memory': 1}" in outcomes["huge"]["error"]
     assert api("GET job/{}", "huge", namespace="data")["Stop"]

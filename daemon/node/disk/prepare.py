@@ -40,6 +40,7 @@ class TaskDirs(msgspec.Struct, frozen=True, kw_only=True):
     secrets_mb: int = SECRETS_MB
     #: the task uses volumes, whose files may come from other allocations.
     has_volumes: bool = False
+    has_logs: bool = False
 
 
 def make_root(alloc_dir: Path, data_dir: Path) -> None:
@@ -67,9 +68,20 @@ def prepare(layout: AllocLayout, tasks: tuple[TaskDirs, ...]) -> None:
         with root.make("alloc", 0o777) as shared:
             for name in SHARED:
                 shared.make(name, 0o1777 if name == "tmp" else 0o777).close()
+        existing = root.names()
         for task in tasks:
+            if task.has_logs and task.name not in existing:
+                _create_logs(root, task.name)
             with root.make(task.name, 0o755) as folder:
                 _prepare_task(folder, task)
+
+
+def _create_logs(root: Folder, task: str) -> None:
+    """They exist even if the task never starts or prints. Airflow would take the error for a missing one as output."""
+    with root.reach(("alloc", "logs")) as logs:
+        for stream in ("stdout", "stderr"):
+            with suppress(FileExistsError):
+                os.close(logs.create(f"{task}.{stream}.0"))
 
 
 def _prepare_task(folder: Folder, task: TaskDirs) -> None:

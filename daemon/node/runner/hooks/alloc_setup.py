@@ -126,6 +126,7 @@ class AllocSetupHook:
                     isolated=capabilities.fs_isolation != "none",
                     secrets_mb=task.resources.secrets_mb,
                     has_volumes=bool(task.volume_mounts),
+                    has_logs=not task.log_config.disabled,
                 )
             )
         return tuple(dirs)
