@@ -202,11 +202,17 @@ class NodeAgent:
         return {task.driver for placed in living for task in placed.group.tasks}
 
     async def _watch_engine_networks(self) -> None:
-        def is_in_use() -> bool:
-            living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
-            return any(placed.group.uses_default_engine_network for placed in living)
+        await self._machine.networks.watch_engines(self._ports_in_engine_networks, self._heartbeat.changed)
 
-        await self._machine.networks.watch_engines(is_in_use, self._heartbeat.changed)
+    def _ports_in_engine_networks(self) -> list[int] | None:
+        """Those of running containers in the default network of an engine; None if there is no such container."""
+        published = []
+        for runner in self.runners.values():
+            group = runner.placed.group
+            tasks = (task for task in group.tasks if group.engine_network(task) == "bridge")
+            if running := tuple(task for task in tasks if runner.is_running(task.name)):
+                published.append(plan.published(runner.placed.alloc, replace(group, tasks=running)))
+        return [mapping.port for mappings in published for mapping in mappings] if published else None
 
     def _volume_paths(self) -> dict[str, bool]:
         static = self.config.client.host_volumes.values()

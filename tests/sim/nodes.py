@@ -158,7 +158,7 @@ class NoNetworks:
     async def watch(self, on_change):
         await asyncio.Event().wait()
 
-    async def watch_engines(self, is_in_use, on_change):
+    async def watch_engines(self, ports_in_use, on_change):
         await asyncio.Event().wait()
 
 

@@ -2,14 +2,15 @@
 
 Theory: that network and its rules are the engine's, so the agent only reports. Checks do not notice the fault, because
 the node's own packets are not forwarded. An engine may be configured to make no rules, so they count as missing only
-if this agent has seen them before.
+if this agent has seen them before. Each published port has a rule of its own, which does not return with the network's.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from ipaddress import ip_network
 
@@ -25,6 +26,9 @@ _RELOAD_PODMAN = "podman network reload --all"
 #: the bridges of the default networks -> the command that makes their rules again.
 _BRIDGES = {"docker0": "systemctl restart docker", "podman0": _RELOAD_PODMAN, "cni-podman0": _RELOAD_PODMAN}
 _CHECK_S = 15.0
+_PORT = re.compile(r"dport (\d+)")
+#: gives the ports that running containers publish in such a network; None if no container runs in one.
+PortsInUse = Callable[[], Collection[int] | None]
 
 
 class EngineNetworks:
@@ -35,13 +39,16 @@ class EngineNetworks:
         self.blockage = ""
         self._own_bridge = own_bridge
         self._subnets_with_rules: set[str] = set()
+        self._ports_with_rules: set[int] = set()
 
-    async def watch(self, is_in_use: Callable[[], bool], on_change: Callable[[], None]) -> None:
+    async def watch(self, ports_in_use: PortsInUse, on_change: Callable[[], None]) -> None:
         """Check for ever, but only while a task is in such a network."""
         previous = ""
         while True:
             await asyncio.sleep(_CHECK_S)
-            cause = await asyncio.to_thread(self.check) if is_in_use() else ""
+            ports = ports_in_use()
+            self._ports_with_rules.intersection_update(ports or ())
+            cause = "" if ports is None else await asyncio.to_thread(self.check, ports)
             # an engine or a firewall that is reloaded has no rules for a moment
             blockage = cause if cause == previous else ""
             previous = cause
@@ -49,19 +56,22 @@ class EngineNetworks:
                 self.blockage = blockage
                 on_change()
 
-    def check(self) -> str:
-        """The cause as of now, or "". Blocking."""
+    def check(self, ports: Collection[int]) -> str:
+        """The cause as of now, or "". `ports`: those that running containers publish. Blocking."""
         # without root or these programs, nothing is known
         with suppress(NetworkProblem, OSError):
             for device, subnet in _bridges_with_containers():
-                if cause := self._why_blocked(device, subnet):
+                if cause := self._why_blocked(device, subnet, ports):
                     return f"the containers on {device} are cut off from other machines: {cause}"
         return ""
 
-    def _why_blocked(self, device: str, subnet: str) -> str:
-        if _is_named_by_a_rule(subnet):
-            self._subnets_with_rules.add(subnet)
-        elif subnet in self._subnets_with_rules:
+    def _why_blocked(self, device: str, subnet: str, ports: Collection[int]) -> str:
+        rules = _nat_rules()
+        subnets = {subnet} if subnet in rules else set()
+        mapped = set(map(int, _PORT.findall(rules))).intersection(ports)
+        self._subnets_with_rules |= subnets
+        self._ports_with_rules |= mapped
+        if subnet in self._subnets_with_rules - subnets or self._ports_with_rules - mapped:
             return f"the engine's firewall rules were removed; run `{_BRIDGES[device]}` there"
         if kernel.is_off(IP_FORWARD):
             return "IP forwarding is off; run `sysctl net.ipv4.ip_forward=1` there"
@@ -82,10 +92,9 @@ def _bridges_with_containers() -> Iterator[tuple[str, str]]:
                     yield device, str(ip_network(f"{entry.address}/{entry.netmask}", strict=False))
 
 
-def _is_named_by_a_rule(subnet: str) -> bool:
-    """The engines name it in their rule for masquerading. nft does not list the rules of legacy iptables."""
-    if subnet in programs.run("nft", "--terse", "list", "ruleset"):
-        return True
+def _nat_rules() -> str:
+    """Among others. The engines name their subnet for masquerading. nft does not list the rules of legacy iptables."""
+    rules = programs.run("nft", "--terse", "list", "ruleset")
     with suppress(NetworkProblem):
-        return subnet in programs.run("iptables", "-w", "-t", "nat", "-S")
-    return False
+        rules += programs.run("iptables", "-w", "-t", "nat", "-S")
+    return rules

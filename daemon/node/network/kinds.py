@@ -19,7 +19,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
 from daemon.node.network.conflicts import PortConflicts
-from daemon.node.network.engine_networks import EngineNetworks
+from daemon.node.network.engine_networks import EngineNetworks, PortsInUse
 from daemon.node.network.listeners import require_addresses
 from daemon.node.network.networks import AllocNetwork, Networks
 from daemon.node.network.plan import Bridge, Mapping, Membership, TaskSettings
@@ -187,9 +187,9 @@ class AllNetworks:
             scope.spawn(self._bridge.guard_segments(), "segments")
             await self._bridge.watch(on_change)
 
-    async def watch_engines(self, is_in_use: Callable[[], bool], on_change: Callable[[], None]) -> None:
+    async def watch_engines(self, ports_in_use: PortsInUse, on_change: Callable[[], None]) -> None:
         """Report for ever what blocks the default networks of Docker and Podman, while a task is in one."""
-        await self._engines.watch(is_in_use, on_change)
+        await self._engines.watch(ports_in_use, on_change)
 
     def close(self) -> None:
         """Let another agent have the bridge. Idempotent."""

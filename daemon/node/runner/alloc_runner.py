@@ -452,6 +452,10 @@ class AllocRunner:
         """The checks of the allocation's services."""
         return self._services.checks
 
+    def is_running(self, task: str) -> bool:
+        core = self.core.tasks.get(task)
+        return core is not None and core.record.phase is Phase.RUNNING
+
     def running(self, task: str) -> tuple[TaskRunner, str]:
         """The runner of a running task, and the driver's id of its current attempt. Raises NotFound, Conflict."""
         core = self.core.tasks.get(task)

@@ -1,4 +1,4 @@
-"""The default network of an engine is reported exactly when its containers cannot reach another machine."""
+"""An engine's default network is reported when its containers reach no other machine, or a port has lost its rule."""
 
 import subprocess
 import sys
@@ -9,7 +9,7 @@ import pytest
 from daemon.node.network.engine_networks import EngineNetworks
 from tests.support.engine import api, new_engine
 from tests.support.images import BUSYBOX
-from tests.support.own_network import THERE, needs_networks, neighbour, own_network, run
+from tests.support.own_network import HERE, THERE, needs_networks, neighbour, own_network, run
 
 pytestmark = [pytest.mark.root, pytest.mark.docker, needs_networks]
 
@@ -34,28 +34,36 @@ STEPS = [
     ("iptables -P FORWARD ACCEPT && iptables -I FORWARD -j REJECT", "chain FORWARD"),
     ("iptables -D FORWARD 1", ""),
     ("nft flush ruleset; iptables -t nat -F", "systemctl restart docker"),
+    # what Podman does when it starts another container
+    ("iptables -t nat -A POSTROUTING -s 172.17.0.0/16 -j MASQUERADE", "systemctl restart docker"),
 ]
 LISTEN = "import socket, time; s = socket.create_server(('', 80)); print(flush=True); time.sleep(600)"
-CONNECT = f"import socket; socket.create_connection(('{THERE}', 80), 2)"
+CONNECT = "import socket, sys; socket.create_connection((sys.argv[1], 80), 2)"
+
+
+def connects(place, address):
+    """`place`: an option of nsenter."""
+    words = ["nsenter", place, sys.executable, "-c", CONNECT, address]
+    return subprocess.run(words, capture_output=True, check=False).returncode == 0
 
 
 def test_the_report_agrees_with_what_a_container_reaches():
     with own_network(), neighbour() as there, new_engine() as engine:
         networks = EngineNetworks("encamp")
         with closing(api(engine.endpoint)) as client:
-            container = client.create_container(BUSYBOX, ["sleep", "600"])
+            published = client.create_host_config(port_bindings={80: (HERE, 80)})
+            container = client.create_container(BUSYBOX, ["httpd", "-f"], ports=[80], host_config=published)
             client.start(container)
             pid = client.inspect_container(container)["State"]["Pid"]
-        connect = ["nsenter", "--net", f"--target={pid}", sys.executable, "-c", CONNECT]
         listen = ["nsenter", f"--net={there}", sys.executable, "-c", LISTEN]
         with subprocess.Popen(listen, stdout=subprocess.PIPE) as server:
             try:
                 server.stdout.readline()
                 for command, word in STEPS:
                     run("sh", "-c", command)
-                    is_cut_off = subprocess.run(connect, capture_output=True, check=False).returncode != 0
-                    report = networks.check()
-                    assert (bool(report), is_cut_off) == (bool(word), bool(word)), (command, report)
-                    assert word in report
+                    report = networks.check([80])
+                    assert bool(report) == bool(word) and word in report, (command, report)
+                    reaches_out = connects(f"--net=/proc/{pid}/ns/net", THERE)
+                    assert reaches_out == (not word or "MASQUERADE" in command), command
             finally:
                 server.kill()
