@@ -438,7 +438,7 @@ class Storage:
         if data is None:
             forms.refuse(entry, f'the config "{name}" is external', "give it a file or a content")
         destination = f"local/{len(self.blocks)}-config"
-        self._file(entry, destination, data, _access(grant))
+        self._file(entry, destination, data, _access(grant, self.service.get("user", "")))
         self._bind(entry, destination, "/" + grant.get("target", name).lstrip("/"), True)
 
     def _secret(self, entry: Value, grant: dict[str, Any]) -> None:
@@ -458,7 +458,8 @@ class Storage:
         item = f"index . {json.dumps(key)} | print{decoding}"
         template = f"{{{{ with nomadVar {json.dumps(path)} }}}}{{{{ {item} }}}}{{{{ end }}}}"
         destination = f"secrets/{len(self.blocks)}-secret"
-        attributes = {"destination": destination, **_access(grant), "data": template}
+        access = _access(grant, self.service.get("user", ""))
+        attributes = {"destination": destination, **access, "data": template}
         self.blocks.append(("template", entry, attributes | {"rolling": self._restarts_in_turn() or None}))
         self._bind(entry, destination, str(Path("/run/secrets", grant.get("target", name))), True)
 
@@ -481,5 +482,10 @@ def _exact_access(facts: os.stat_result) -> dict[str, Any]:
     return {"perms": f"{facts.st_mode & 0o777:04o}", "uid": facts.st_uid, "gid": facts.st_gid}
 
 
-def _access(grant: dict[str, Any]) -> dict[str, Any]:
-    return {"perms": f"{grant.get('mode', 0o444):04o}", "uid": grant.get("uid"), "gid": grant.get("gid")}
+def _access(grant: dict[str, Any], user: str) -> dict[str, Any]:
+    """A file that not everybody may read, and that names no owner, is for the service's `user`."""
+    mode, uid, gid = grant.get("mode", 0o444), grant.get("uid"), grant.get("gid")
+    user_id = user.partition(":")[0]
+    if uid is None and gid is None and not mode & stat.S_IROTH and user_id.isdecimal():
+        uid = int(user_id) or None
+    return {"perms": f"{mode:04o}", "uid": uid, "gid": gid}

@@ -97,7 +97,10 @@ class Budget:
 
     def _sentence(self, dimension: str, limit: int, need: int) -> str:
         if dimension == UNBOUNDED:
-            return f'quota "{self._name}" limits memory_max, so a task cannot have memory_max = -1'
+            return (
+                f'quota "{self._name}" limits memory_max, so a task cannot have memory_max = -1: give each task a '
+                "limit, or each service of a Compose file a mem_limit"
+            )
         unit, used = _UNITS.get(dimension, ""), self._used.get(dimension, 0)
         what = f'device "{dimension.removeprefix(DEVICE)}"' if dimension.startswith(DEVICE) else dimension
         return f'quota "{self._name}": {what} exhausted ({used} of {limit}{unit} in use, {need}{unit} more needed)'

@@ -85,6 +85,12 @@ def require_admission(session: Session, job: Job, check_index: int | None = None
         if error.details.get("capability") == "plan-job":
             return
         raise
+    except InvalidInput as error:
+        problems = error.details.get("problems", ())
+        if len(problems) < 2:
+            raise
+        listed = "".join(f"\n  {problem}" for problem in problems)
+        raise InvalidInput(f"the project is refused (each service is a group):{listed}") from None
     if conflict := index_conflict(job.id, check_index, answer.job_modify_index):
         raise conflict
 

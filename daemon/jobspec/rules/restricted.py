@@ -42,6 +42,10 @@ def _each(test: Test) -> Test:
     return lambda value: all(map(test, value if isinstance(value, list | tuple) else [value]))
 
 
+def _with_keys(*names: str) -> Test:
+    return _each(lambda block: isinstance(block, Mapping) and block.keys() <= {*names})
+
+
 def _is_own_mount(mount: Any) -> bool:
     """A tmpfs, an anonymous volume, or a bind of the task's own files, which nodes mount without following a link."""
     if not isinstance(mount, Mapping):
@@ -51,12 +55,16 @@ def _is_own_mount(mount: Any) -> bool:
     if kind == "bind":
         return keys == {"source"} and _OWN_PATH.fullmatch(str(mount["source"])) is not None
     if kind == "volume":
-        return keys <= {"volume_options"} and _each(_is_only_no_copy)(mount.get("volume_options", ()))
+        return keys <= {"volume_options"} and _with_keys("no_copy")(mount.get("volume_options", ()))
     return kind == "tmpfs" and keys <= {"tmpfs_options"}
 
 
-def _is_only_no_copy(options: Any) -> bool:
-    return isinstance(options, Mapping) and options.keys() <= {"no_copy"}
+def _is_rotation(logging: Any) -> bool:
+    """Other log drivers connect to addresses of the job's choice, from the node's network."""
+    if not _with_keys("type", "config")(logging) or not isinstance(logging, Mapping):
+        return False
+    is_file = logging.get("type", "") in ("", "json-file", "local")
+    return is_file and _with_keys("max-size", "max-file", "compress")(logging.get("config", ()))
 
 
 _ISOLATED = {
@@ -70,6 +78,8 @@ _CONTAINER = {
     **_any("image_pull_timeout tty init cap_drop readonly_rootfs cpu_hard_limit cpu_cfs_period shm_size"),
     "network_mode": _one_of("", "bridge", "none"),
     "privileged": _one_of(False),
+    # others, such as memlock and rtprio, take from the whole machine
+    "ulimit": _with_keys("nofile", "nproc"),
     "security_opt": _each(_one_of("no-new-privileges", "no-new-privileges=true")),
 }
 #: driver -> config key -> whether a value is allowed.
@@ -80,6 +90,7 @@ ALLOWED: dict[str, dict[str, Test]] = {
         **_CONTAINER,
         **_any("work_dir interactive group_add healthchecks dns_servers dns_search_domains dns_options"),
         **_any("cpus pull_policy"),
+        "logging": _each(_is_rotation),
         **dict.fromkeys(("mount", "mounts"), _each(_is_own_mount)),
     },
     "podman": _CONTAINER | _any("working_dir tmpfs dns"),

@@ -134,6 +134,16 @@ def test_the_values_of_secrets_are_not_in_the_job(job):
     )
 
 
+@pytest.mark.parametrize(
+    ("user", "grant", "owner"),
+    [("1000:1000", "mode: 0400", 1000), ("1000", "mode: 0440, gid: 5", -1), ("1000", "mode: 0444", -1)],
+)
+def test_a_private_secret_without_an_owner_is_for_the_services_user(job, user, grant, owner):
+    service = one(f"user: '{user}'\nsecrets: [{{source: key, {grant}}}]")
+    [task] = job(service + "\nsecrets: {key: {content: x}}").group("app").tasks
+    assert [template.uid for template in task.templates] == [owner]
+
+
 @given(st.text(st.sampled_from('$%{}\\"\n\rau é\U0001f600'), max_size=12))
 def test_any_text_stays_the_same_text_in_the_job_file(text):
     document = read_plain(Source("", f"a = {literal(text)}\n"))

@@ -113,6 +113,7 @@ def checked(**check):
             }
         },
         {"config": {"mounts": [{"type": "volume", "target": "/t", "volume_options": [{"no_copy": True}]}]}},
+        {"config": {"ulimit": {"nofile": "9:9"}, "logging": {"type": "local", "config": {"max-size": "1m"}}}},
         {"driver": "exec", "config": {"pid_mode": "private"}, "networks": (Network(mode="none"),)},
         {"artifacts": (Artifact(source="https://files.example/${NOMAD_META_v}.tgz"),)},
         {"services": checked()},
@@ -154,6 +155,10 @@ def test_a_restricted_namespace_allows(task):
         {"config": {"mount": {"type": "bind", "source": "local/a", "target": "/t", "bind_options": {}}}},
         {"config": {"mount": {"type": "volume", "source": "theirs", "target": "/t"}}},
         {"config": {"mount": {"type": "volume", "target": "/t", "volume_options": {"driver_config": {}}}}},
+        {"config": {"ulimit": [{"nofile": "9"}, {"memlock": "-1"}]}},
+        {"config": {"logging": {"type": "syslog"}}},
+        {"config": {"logging": {"driver": "syslog"}}},
+        {"config": {"logging": [{"config": [{"syslog-address": "tcp://127.0.0.1:1"}]}]}},
         {"driver": "exec", "networks": ()},
         {"driver": "java", "user": "postgres"},
         {"driver": "exec", "templates": (Template(data="x", uid=0),)},
