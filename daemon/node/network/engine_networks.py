@@ -2,7 +2,8 @@
 
 Theory: that network and its rules are the engine's, so the agent only reports. Checks do not notice the fault, because
 the node's own packets are not forwarded. An engine may be configured to make no rules, so they count as missing only
-if this agent has seen them before. Each published port has a rule of its own, which does not return with the network's.
+if an agent has seen them since the boot. Each published port has a rule of its own, which does not return with the
+network's.
 """
 
 from __future__ import annotations
@@ -13,14 +14,18 @@ import socket
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from ipaddress import ip_network
+from pathlib import Path
 
+import msgspec
 import psutil
 
+from daemon.node.identity import boot_id
 from daemon.node.network import kernel, programs
 from daemon.node.network.blockage import why_blocked
 from daemon.node.network.drift import IP_FORWARD
 from daemon.node.network.firewall import never_forwards
 from daemon.node.network.programs import NetworkProblem
+from plugins.private import replace_private_file
 
 _RELOAD_PODMAN = "podman network reload --all"
 #: the bridges of the default networks -> the command that makes their rules again.
@@ -31,30 +36,55 @@ _PORT = re.compile(r"dport (\d+)")
 PortsInUse = Callable[[], Collection[int] | None]
 
 
+class _Record(msgspec.Struct):
+    """Kept for the next agent, so that its start does not end a report."""
+
+    boot_id: str
+    subnets_with_rules: set[str] = set()
+    ports_with_rules: set[int] = set()
+    blockage: str = ""
+
+
 class EngineNetworks:
     """Owned by the node's networks."""
 
-    def __init__(self, own_bridge: str) -> None:
-        #: a clause with the remedy; "" if nothing is known to be wrong.
-        self.blockage = ""
+    def __init__(self, own_bridge: str, file: Path) -> None:
         self._own_bridge = own_bridge
-        self._subnets_with_rules: set[str] = set()
-        self._ports_with_rules: set[int] = set()
+        self._file = file
+        self._record = _Record(boot_id="")
+
+    @property
+    def blockage(self) -> str:
+        """A clause with the remedy; "" if nothing is known to be wrong."""
+        return self._record.blockage
+
+    def load(self) -> None:
+        """Blocking."""
+        self._record = _Record(boot_id=boot_id())
+        with suppress(OSError, msgspec.MsgspecError):
+            stored = msgspec.json.decode(self._file.read_bytes(), type=_Record)
+            if stored.boot_id == self._record.boot_id:
+                self._record = stored
 
     async def watch(self, ports_in_use: PortsInUse, on_change: Callable[[], None]) -> None:
         """Check for ever, but only while a task is in such a network."""
-        previous = ""
+        record = self._record
+        previous, stored = record.blockage, msgspec.json.encode(record, order="sorted")
         while True:
             await asyncio.sleep(_CHECK_S)
             ports = ports_in_use()
-            self._ports_with_rules.intersection_update(ports or ())
+            record.ports_with_rules.intersection_update(ports or ())
             cause = "" if ports is None else await asyncio.to_thread(self.check, ports)
             # an engine or a firewall that is reloaded has no rules for a moment
-            blockage = cause if cause == previous else ""
-            previous = cause
-            if blockage != self.blockage:
-                self.blockage = blockage
+            if cause != record.blockage and cause in (previous, ""):
+                record.blockage = cause
                 on_change()
+            previous = cause
+            if (encoded := msgspec.json.encode(record, order="sorted")) != stored:
+                # with a full disk, the next check tries again
+                with suppress(OSError):
+                    await asyncio.to_thread(replace_private_file, self._file, encoded)
+                    stored = encoded
 
     def check(self, ports: Collection[int]) -> str:
         """The cause as of now, or "". `ports`: those that running containers publish. Blocking."""
@@ -69,9 +99,10 @@ class EngineNetworks:
         rules = _nat_rules()
         subnets = {subnet} if subnet in rules else set()
         mapped = set(map(int, _PORT.findall(rules))).intersection(ports)
-        self._subnets_with_rules |= subnets
-        self._ports_with_rules |= mapped
-        if subnet in self._subnets_with_rules - subnets or self._ports_with_rules - mapped:
+        record = self._record
+        record.subnets_with_rules |= subnets
+        record.ports_with_rules |= mapped
+        if subnet in record.subnets_with_rules - subnets or record.ports_with_rules - mapped:
             return f"the engine's firewall rules were removed; run `{_BRIDGES[device]}` there"
         if kernel.is_off(IP_FORWARD):
             return "IP forwarding is off; run `sysctl net.ipv4.ip_forward=1` there"

@@ -51,7 +51,7 @@ class AllNetworks:
             everywhere=everywhere,
             is_loopback_node=client.network_interface == "lo" and not client.host_networks,
         )
-        self._engines = EngineNetworks(client.bridge_network_name)
+        self._engines = EngineNetworks(client.bridge_network_name, state / "engine-rules.json")
         self._conflicts = PortConflicts(state / "port-conflicts.json")
         #: the jobs of the allocations that have a network.
         self._jobs: dict[str, str] = {}
@@ -74,6 +74,7 @@ class AllNetworks:
         self._bridge.open()
         self._cni.open()
         self._conflicts.load()
+        self._engines.load()
 
     def advertise(self, node: Node) -> Node:
         """The node's record, with all networks."""

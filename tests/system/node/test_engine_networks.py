@@ -1,11 +1,14 @@
 """An engine's default network is reported when its containers reach no other machine, or a port has lost its rule."""
 
+import asyncio
 import subprocess
 import sys
 from contextlib import closing
 
 import pytest
 
+from daemon.aio.scope import Scope
+from daemon.node.network import engine_networks
 from daemon.node.network.engine_networks import EngineNetworks
 from tests.support.engine import api, new_engine
 from tests.support.images import BUSYBOX
@@ -47,9 +50,9 @@ def connects(place, address):
     return subprocess.run(words, capture_output=True, check=False).returncode == 0
 
 
-def test_the_report_agrees_with_what_a_container_reaches():
+def test_the_report_agrees_with_what_a_container_reaches(tmp_path):
     with own_network(), neighbour() as there, new_engine() as engine:
-        networks = EngineNetworks("encamp")
+        networks = EngineNetworks("encamp", tmp_path / "record")
         with closing(api(engine.endpoint)) as client:
             published = client.create_host_config(port_bindings={80: (HERE, 80)})
             container = client.create_container(BUSYBOX, ["httpd", "-f"], ports=[80], host_config=published)
@@ -67,3 +70,28 @@ def test_the_report_agrees_with_what_a_container_reaches():
                     assert reaches_out == (not word or "MASQUERADE" in command), command
             finally:
                 server.kill()
+
+
+async def test_a_restart_of_the_agent_does_not_end_a_report_but_a_boot_does(tmp_path, monkeypatch):
+    machine = {"rules": "-s 172.17.0.0/16 -j MASQUERADE", "boot": "first"}
+    monkeypatch.setattr(engine_networks, "_CHECK_S", 0.01)
+    monkeypatch.setattr(engine_networks, "boot_id", lambda: machine["boot"])
+    monkeypatch.setattr(engine_networks, "_bridges_with_containers", lambda: [("docker0", "172.17.0.0/16")])
+    monkeypatch.setattr(engine_networks, "_nat_rules", lambda: machine["rules"])
+    file = tmp_path / "record"
+
+    def started():
+        networks = EngineNetworks("encamp", file)
+        networks.load()
+        return networks
+
+    async with asyncio.timeout(60), Scope("agent") as scope:
+        scope.spawn(started().watch(list, lambda: None), "watch")
+        while not file.exists():
+            await asyncio.sleep(0.01)
+        machine["rules"] = ""
+        while "were removed" not in started().blockage:
+            await asyncio.sleep(0.01)
+    assert "were removed" in started().check([])
+    machine["boot"] = "second"
+    assert not started().blockage and "were removed" not in started().check([])
