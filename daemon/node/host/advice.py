@@ -30,6 +30,8 @@ class Host:
     overlapping_route: str = ""
     #: Podman or CNI networks are in use, which, unlike Docker, do not open the firewall for their ports.
     needs_forwarding: bool = False
+    #: the bridges of the default networks of the installed container engines, which may not exist yet.
+    engine_bridges: Sequence[str] = ()
     lacks_memory_cgroup: bool = False
     enforces_selinux: bool = False
     #: the kernel does not tell the frequency of the cores, and the configuration does not either.
@@ -130,6 +132,15 @@ def _firewall(
             advice="Run:",
             commands=tuple(firewall.open_interface(bridge.interface)),
         )
+    # firewalld needs none: the engines put their bridges into zones that accept
+    if client.enabled and isinstance(firewall, Ufw):
+        closed_bridges = [name for name in host.engine_bridges if is_closed(Traffic(name, bridge.port))]
+        if closed_bridges:
+            yield HostNote(
+                text="ufw blocks connections of containers outside the bridge, such as those to their own machine",
+                advice="Run:",
+                commands=tuple(line for name in closed_bridges for line in firewall.open_engine_bridge(name)),
+            )
     if client.enabled and host.needs_forwarding and isinstance(firewall, Ufw) and not firewall.forwards:
         yield HostNote(
             text="ufw keeps other machines from the ports that Podman or CNI plugins publish",

@@ -21,6 +21,8 @@ from plugins.fingerprint.base import ProbeContext
 from plugins.fingerprint.cpu import ASSUMED, CpuProbe
 from plugins.fingerprint.files import text_of
 
+_ENGINE_BRIDGES = {"dockerd": "docker0", "podman": "podman0"}
+
 
 def examine(config: AgentConfig, address: str) -> list[HostNote]:
     """`address`: the one that the machine advertises."""
@@ -34,6 +36,7 @@ def examine(config: AgentConfig, address: str) -> list[HostNote]:
         dns_blocker=dns_blocker(bridge) if config.client.serve_dns else "",
         overlapping_route=conflict(bridge, text_of(Path("/proc/self/net/route"))),
         needs_forwarding=bool(shutil.which("podman")) or any(Path(config.client.cni_config_dir).glob("*")),
+        engine_bridges=[name for program, name in _ENGINE_BRIDGES.items() if shutil.which(program)],
         lacks_memory_cgroup=cgroups is not None and "memory" not in cgroups.controllers,
         damage=damage(),
         assumes_cpu_frequency=not config.client.cpu_total_compute and _is_frequency_unknown(),

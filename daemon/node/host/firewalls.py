@@ -86,6 +86,11 @@ class Ufw:
     def open_interface(self, interface: str) -> list[str]:
         return [f"ufw allow in on {interface}"]
 
+    def open_engine_bridge(self, interface: str) -> list[str]:
+        """Docker lets its containers out by itself, but Podman's rules for that are in a table of their own."""
+        outgoing = [f"ufw route allow in on {interface}"] if interface.startswith("podman") else []
+        return [*self.open_interface(interface), *outgoing]
+
     def open_ports(self, interface: str, ports: Sequence[int]) -> list[str]:
         return [f"ufw allow {port}/tcp" for port in ports]
 

@@ -113,6 +113,20 @@ def test_podman_needs_a_route_rule_under_ufw(rule):
     assert ("ufw route allow in on lan from 10.0.0.0/24" in printed) is (not rule)
 
 
+def test_the_containers_of_the_engines_need_rules_under_ufw():
+    def advised(rules):
+        host = Host([WAN, LAN], LAN, Ufw.read(UFW + rules), engine_bridges=["docker0", "podman0"])
+        return {command for note in notes(host, CONFIG) for command in note.commands} - {
+            CLUSTER,
+            BRIDGE,
+            *WEB,
+        }
+
+    of_podman = {"ufw allow in on podman0", "ufw route allow in on podman0"}
+    assert advised("") == {"ufw allow in on docker0", *of_podman}
+    assert advised("-A ufw-user-input -i docker0 -j ACCEPT\n") == of_podman
+
+
 @pytest.mark.parametrize(
     ("cpuinfo", "total_mhz", "has_note"),
     [("BogoMIPS : 50.00", 0, True), ("BogoMIPS : 50.00", 6000, False), ("cpu MHz : 2400", 0, False)],
