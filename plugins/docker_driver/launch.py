@@ -220,7 +220,9 @@ class Launcher:
             self.pins.engine = PODMAN if is_podman(info) else DOCKER
             config = await self._with_image_port(task.id, config, image_id)
             if self.needs_pause_container and joins_allocation(task, config):
-                await self.pause_containers.ensure(task)
+                # Podman's default is machine.slice, which a shutdown stops before the tasks have left
+                parent = await asyncio.to_thread(self.parent.enter, info) if is_podman(info) else ""
+                await self.pause_containers.ensure(task, parent)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
             if is_podman(info):
                 await podman_rights.match_docker(self.engine, body, config)

@@ -43,7 +43,7 @@ class PauseContainers:
         #: one change at a time for each allocation.
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def ensure(self, task: TaskConfig) -> None:
+    async def ensure(self, task: TaskConfig, cgroup_parent: str) -> None:
         """Create the pause container of the task's allocation, unless there is one. Raises: DriverError."""
         assert task.network is not None
         name = pause_container_name(task.alloc_id)
@@ -57,6 +57,7 @@ class PauseContainers:
                 if error.status != 404:
                     raise
             body = pause_container_body(task, self.node_id)
+            body["HostConfig"]["CgroupParent"] = cgroup_parent
             try:
                 await self._create(name, body)
                 await self._wait_until_inside(name, task.network.namespace)
