@@ -80,7 +80,7 @@ _CONTAINER = {
     "privileged": _one_of(False),
     # others, such as memlock and rtprio, take from the whole machine
     "ulimit": _with_keys("nofile", "nproc"),
-    "security_opt": _each(_one_of("no-new-privileges", "no-new-privileges=true")),
+    "security_opt": _each(_one_of("no-new-privileges", "no-new-privileges=true", "no-new-privileges:true")),
 }
 #: driver -> config key -> whether a value is allowed.
 ALLOWED: dict[str, dict[str, Test]] = {

@@ -114,6 +114,7 @@ def checked(**check):
         },
         {"config": {"mounts": [{"type": "volume", "target": "/t", "volume_options": [{"no_copy": True}]}]}},
         {"config": {"ulimit": {"nofile": "9:9"}, "logging": {"type": "local", "config": {"max-size": "1m"}}}},
+        {"config": {"security_opt": ["no-new-privileges:true"]}},
         {"driver": "exec", "config": {"pid_mode": "private"}, "networks": (Network(mode="none"),)},
         {"artifacts": (Artifact(source="https://files.example/${NOMAD_META_v}.tgz"),)},
         {"services": checked()},
