@@ -202,6 +202,9 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
     )
     wait_for("a snapshot", lambda: list(cluster.directory.glob("server1/data/server/**/*snap*")), 60)
     run("operator", "snapshot", "save", str(cluster.directory / "backup.snap"))
+    # the test of the data counts its starts
+    is_first_run = level < 2 or run("job", "logs", "reader").count("kept") == 1
+    assert is_first_run, "this took so long that the tasks have restarted; try again on an idle machine"
 
 
 def _use_level_4(cluster: LocalCluster, place: Path, run: Callable[..., str]) -> None:
