@@ -205,7 +205,7 @@ class NodeAgent:
         await self._machine.networks.watch_engines(self._ports_in_engine_networks, self._heartbeat.changed)
 
     def _ports_in_engine_networks(self) -> list[int] | None:
-        """Those of running containers in the default network of an engine; None if there is no such container."""
+        """The ports that running containers publish in an engine's default network; None if no container is in one."""
         published = []
         for runner in self.runners.values():
             group = runner.placed.group
