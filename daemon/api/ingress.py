@@ -5,7 +5,14 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.api.usage import MissingNode
 from daemon.model.base import Wire
-from daemon.model.ingress import AcmeSettings, IngressConfig, IngressReport, Upstream
+from daemon.model.ingress import (
+    AcmeSettings,
+    FirstProbe,
+    IngressConfig,
+    IngressReport,
+    ProbeRequest,
+    Upstream,
+)
 from daemon.model.route import Route
 
 
@@ -41,7 +48,7 @@ class RouteStatus(Wire, frozen=True, kw_only=True):
     instances: int = 0
     certificate: CertificateStatus | None = None
     requests_per_second: float = 0.0
-    #: of its recent requests: those with a 5xx status, or without a response.
+    #: of its recent requests: those that have failed.
     error_percent: float = 0.0
     problems: tuple[str, ...] = ()
     #: the latest failed request on each ingress node, in the last five minutes.
@@ -156,6 +163,9 @@ class IngressWatchResponse(Answer, frozen=True, kw_only=True):
     pools: dict[str, tuple[Upstream, ...]] | None = None
     #: those of the pools that have only suspected instances.
     suspected: tuple[str, ...] = ()
+    #: these come with `pools`. By pool: the probes that are a service's HTTP check.
+    checks: dict[str, ProbeRequest] = {}
+    first_probes: tuple[FirstProbe, ...] = ()
 
 
 _MANAGE = InCluster("cluster:manage")

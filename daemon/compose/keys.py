@@ -31,10 +31,10 @@ _TEXTS, _TEXT_OR_MORE = each_of(f.text), each_of(f.text, or_one=True)
 _PAIRS = named(f.text, f.assignment)
 _ROUTE = keyed(
     {
-        **forms(f.text, "host path tls protocol basic_auth sticky"),
-        **forms(_TEXT_OR_MORE, "allow redirect_from"),
-        "port": f.integer,
-        **forms(f.flag, "strip_path redirect_http"),
+        **forms(f.text, "host path tls protocol basic_auth sticky response_timeout max_latency"),
+        **forms(_TEXT_OR_MORE, "allow redirect_from error_statuses"),
+        **forms(f.integer, "port max_error_percent"),
+        **forms(f.flag, "strip_path redirect_http probe"),
     },
     lambda value, _: {"host": f.text(value)},
 )

@@ -1,8 +1,7 @@
-"""The rule of availability: an instance's main tasks run, and its checks pass now. Pure.
+"""The rule of availability: an instance is ready, on a node that is heard. Pure.
 
-Theory: a node's verdict on an allocation's health describes one moment in the past, so it only serves as the proof of
-`min_healthy_time`, and only if nothing has happened since. That is true of nearly all instances, which therefore need
-no look at their compressed task states. The cost depends on the size of the group, never on that of the cluster.
+Theory: the node states whether an instance is ready, and why not. Each kind of operation tolerates other causes, and
+has its own `min_healthy_time`. The cost depends on the size of the group, never on that of the cluster.
 """
 
 from __future__ import annotations
@@ -10,15 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
+from daemon.health.conditions import condition_of
 from daemon.health.vacancies import vacant_nodes
 from daemon.model.alloc import Allocation
+from daemon.model.condition import CHECK_CAUSES, Cause, Condition, Crash, Phase
 from daemon.model.disruption import Availability, Grant, GroupAvailability
-from daemon.model.enums import ClientStatus, JobType, TaskStateName
+from daemon.model.enums import ClientStatus, JobType
+from daemon.model.health import slowest_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import MigrateStrategy, UpdateStrategy
 from daemon.model.route_changes import successor_groups
-from daemon.model.service import Health, ServiceInstance
-from daemon.model.tasks import TaskState
+from daemon.model.service import Health
 from daemon.state.state import State
 
 
@@ -32,14 +33,6 @@ class Purpose(Enum):
     RESTART = auto()
     #: health and alerts, for which any operation may have started an instance.
     HEALTH = auto()
-
-
-def slowest_rules(group: TaskGroup) -> UpdateStrategy | MigrateStrategy:
-    """The block with the longer `healthy_deadline`."""
-    update = group.update or UpdateStrategy()
-    if group.migrate is not None and group.migrate.healthy_deadline_ns > update.healthy_deadline_ns:
-        return group.migrate
-    return update
 
 
 def group_availability(
@@ -70,23 +63,24 @@ class Assessor:
         self._purpose = purpose
         self._now_ns = now_ns
         self._rules: UpdateStrategy | MigrateStrategy = group.update or UpdateStrategy()
-        self._reads_checks = purpose is not Purpose.UPDATE or self._rules.health_check == "checks"
+        reads_checks = purpose is not Purpose.UPDATE or self._rules.health_check == "checks"
         if purpose is Purpose.MOVE and group.migrate is not None:
             self._rules = group.migrate
-            self._reads_checks = group.migrate.health_check == "checks"
+            reads_checks = group.migrate.health_check == "checks"
         if purpose is Purpose.HEALTH:
             self._rules = slowest_rules(group)
-        # whatever `health_check` says, routes send requests only to instances that pass
         self._is_routed = bool(group.routed)
-        self._reads_checks |= self._is_routed
-        # for health, the route reports them
-        self._hanging = state.hanging_allocs if self._is_routed and purpose is not Purpose.HEALTH else ()
-        self._grants = state.grants(job.key)
-        self._restarted = state.restarted(job.key)
-        #: job version -> whether checks count for its allocations.
-        self._is_checked: dict[int, bool] = {}
-        #: the names of services whose checks do not count.
-        self._overlooked: set[str] = set()
+        #: the causes with which an instance counts as serving.
+        self._tolerated: frozenset[Cause] = frozenset()
+        # whatever `health_check` says, routes send requests only to instances that pass
+        if not (reads_checks or self._is_routed):
+            self._tolerated = CHECK_CAUSES
+        elif purpose is Purpose.UPDATE:
+            self._tolerated = frozenset({Cause.OPTIONAL_CHECK})
+        # health goes by what an instance does now, and its route reports one that hangs
+        is_planning = purpose is not Purpose.HEALTH
+        self._hanging = state.hanging_allocs if self._is_routed and is_planning else ()
+        self._grants = state.grants(job.key) if is_planning else {}
 
     def of_group(self, allocs: Iterable[Allocation]) -> GroupAvailability:
         """`allocs`: all of the group."""
@@ -94,24 +88,22 @@ class Assessor:
         availability = self._judge(allocs)
         if self._is_routed and not any(status.is_serving for status in availability.instances.values()):
             # if all fail the check of another service, their routes still have something to lose
-            self._overlooked = unrouted_checked_services(self._group)
-            availability = self._judge(allocs) if self._overlooked else availability
-            self._overlooked = set()
+            tolerated = self._tolerated
+            self._tolerated |= {Cause.UNROUTED_CHECK}
+            availability = self._judge(allocs)
+            self._tolerated = tolerated
         return availability
 
     def unavailable(self, allocs: list[Allocation]) -> list[Allocation]:
         """The live allocations whose own tasks or checks keep them from being available."""
-        proven = set(self._proven(allocs))
         statuses = (Availability.FAILING, Availability.STARTING, Availability.SETTLING)
-        return [alloc for alloc in allocs if alloc.id not in proven and self.of(alloc) in statuses]
+        return [alloc for alloc in allocs if self.of(alloc) in statuses]
 
     def _judge(self, allocs: list[Allocation]) -> GroupAvailability:
         is_system = self._job.type is JobType.SYSTEM
-        instances = dict.fromkeys(self._proven(allocs), Availability.AVAILABLE)
+        instances: dict[str, Availability] = {}
         wanted = self._group.count
         for alloc in allocs:
-            if alloc.id in instances:
-                continue
             if alloc.terminal:
                 has_completed = alloc.client_status is ClientStatus.COMPLETE and not alloc.server_terminal
                 if has_completed and (self._group.may_complete or self._group.once):
@@ -154,20 +146,6 @@ class Assessor:
             return ()
         return tuple(alloc.id for alloc in handing_over(self._state, self._job, self._group, allocs))
 
-    def _proven(self, allocs: list[Allocation]) -> list[str]:
-        """A shortcut with the same result as `of`: without checks or restarts, a verdict of health stays true."""
-        if self._restarted or self._grants or self._hanging or self._group.has_checks:
-            return []
-        version = self._job.version
-        return [
-            alloc.id
-            for alloc in allocs
-            if alloc.is_healthy
-            and alloc.job_version == version
-            and not (alloc.server_terminal or alloc.is_canary or alloc.desired_transition.migrate)
-            and not self._is_absent(alloc.node_id)
-        ]
-
     def _look_up_absence(self, node_id: str) -> bool:
         node = self._state.node(node_id)
         return node is None or node.is_absent or node_id in self._state.unheard_nodes
@@ -189,11 +167,20 @@ class Assessor:
             is_past_deadline = node.drain_strategy is None and not node.ready
             if is_past_deadline or alloc.desired_transition.is_order:
                 return Availability.STOPPING
-        passing_since_ns = self._passing_since_ns(alloc)
-        is_undisturbed = alloc.id not in self._restarted and alloc.id not in self._grants
-        if is_undisturbed and passing_since_ns is not None and _was_healthy_after(alloc, passing_since_ns):
+        condition = self.condition(alloc)
+        if condition.phase is Phase.STOPPING or (alloc.id in self._grants and self._may_restart(alloc)):
+            return Availability.STOPPING
+        since_ns = self._serving_since_ns(alloc, condition)
+        if since_ns is None:
+            return Availability.STARTING if self._is_starting(alloc, condition) else Availability.FAILING
+        if condition.crash is not None and self._may_crash_again(alloc, condition.crash):
+            return Availability.SETTLING
+        if self._now_ns - since_ns >= self._rules.min_healthy_time_ns or _was_healthy_after(alloc, since_ns):
             return Availability.AVAILABLE
-        return self._by_tasks(self._state.alloc(alloc.id) or alloc, passing_since_ns)
+        return Availability.SETTLING
+
+    def condition(self, alloc: Allocation) -> Condition:
+        return alloc.condition or condition_of(self._state, alloc, self._spec(alloc))
 
     def satisfies_dependants(self, alloc: Allocation, *, needs_verdict: bool) -> bool:
         """Whether the instance is healthy for `depends_on`, which accepts warnings once its start is over."""
@@ -210,101 +197,29 @@ class Assessor:
             return self.of(alloc) is Availability.AVAILABLE
         return alloc.is_healthy or not needs_verdict
 
-    def _by_tasks(self, alloc: Allocation, passing_since_ns: int | None) -> Availability:
-        names = {task.name for task in self._spec(alloc).tasks if task.lifecycle is None}
-        tasks = [task for name, task in alloc.task_states.items() if name in names and not task.successful]
-        # a grant may never be used, as after a backup that has failed before its pause
-        still_serves = (
-            self._purpose is Purpose.HEALTH and passing_since_ns is not None and self._runs(alloc, tasks)
-        )
-        if is_outstanding(self._grants.get(alloc.id), alloc, self._now_ns) and not still_serves:
-            return Availability.STOPPING
-        if any(task.is_stopping for task in tasks):
-            return Availability.STOPPING
-        started_ns = max((max(task.started_at_ns, task.last_restart_ns) for task in tasks), default=0)
-        started_ns = max(started_ns, alloc.create_time_ns)
-        if passing_since_ns is None or not self._runs(alloc, tasks):
-            is_starting = self._is_starting(alloc, tasks, started_ns)
-            return Availability.STARTING if is_starting else Availability.FAILING
-        if self._may_be_in_crash_loop(alloc):
-            return Availability.SETTLING
-        since_ns = max(started_ns, passing_since_ns)
-        if self._now_ns - since_ns >= self._rules.min_healthy_time_ns or _was_healthy_after(alloc, since_ns):
-            return Availability.AVAILABLE
-        return Availability.SETTLING
+    def _may_restart(self, alloc: Allocation) -> bool:
+        return is_outstanding(self._grants[alloc.id], self._state.alloc(alloc.id) or alloc, self._now_ns)
 
-    def _may_be_in_crash_loop(self, alloc: Allocation) -> bool:
-        """Whether an updated instance has just crashed after its verdict. Each run may outlast `min_healthy_time`."""
-        verdict = alloc.deployment_status
+    def _may_crash_again(self, alloc: Allocation, crash: Crash) -> bool:
+        """Whether an updated instance has just crashed. Each run of a crash loop may outlast `min_healthy_time`."""
         is_updated = self._purpose is Purpose.UPDATE and alloc.job_version == self._job.version
-        if not is_updated or verdict is None or not verdict.healthy:
-            return False
-        # a single crash must not use up the deadline
-        limit_ns = self._rules.healthy_deadline_ns // 2
-        return any(
-            self._now_ns < min(task.restarting_until_ns, task.started_at_ns + limit_ns)
-            for task in alloc.task_states.values()
-            if task.policy_restarts and task.last_restart_ns > verdict.timestamp_ns
-        )
+        return is_updated and self._now_ns < crash.settled_at_ns
 
-    def _runs(self, alloc: Allocation, tasks: list[TaskState]) -> bool:
-        if self._group.once and self._purpose is Purpose.MOVE:
-            return False  # a move would repeat its work, so it has until its deadline to complete
-        all_run = all(task.state is TaskStateName.RUNNING for task in tasks)
-        return all_run and alloc.client_status is ClientStatus.RUNNING
-
-    def _is_starting(self, alloc: Allocation, tasks: list[TaskState], started_ns: int) -> bool:
-        """Whether an instance that does not serve may simply be slow."""
-        if self._now_ns >= started_ns + self._rules.healthy_deadline_ns:
-            return False
-        if any(task.is_crashing for task in tasks):
-            return False
-        verdict = alloc.deployment_status
-        if verdict is not None and verdict.healthy is not None and verdict.timestamp_ns >= started_ns:
-            return False
-        services = self._services(alloc)
-        return not any(service.pass_time_ns and not self.passes(alloc, service) for service in services)
-
-    def _passing_since_ns(self, alloc: Allocation) -> int | None:
-        """Since when its checks pass; None: they do not; 0: it has none, or the time is not recorded."""
+    def _serving_since_ns(self, alloc: Allocation, condition: Condition) -> int | None:
+        """None: it does not serve."""
         if alloc.id in self._hanging:
             return None
-        if alloc.job_version not in self._is_checked:
-            self._is_checked[alloc.job_version] = self._reads_checks and self._spec(alloc).has_checks
-        if not self._is_checked[alloc.job_version]:
-            return 0
-        services = self._services(alloc)
-        if not services or not all(self.passes(alloc, service) for service in services):
-            return None
-        if self._is_routed and not self._has_routed_services(alloc, services):
-            return None
-        return max(service.pass_time_ns for service in services)
+        if self._group.once and self._purpose is Purpose.MOVE:
+            return None  # a move would repeat its work, so it has until its deadline to complete
+        if condition.phase is Phase.READY:
+            return condition.since_ns
+        return condition.running_since_ns if condition.cause in self._tolerated else None
 
-    def _services(self, alloc: Allocation) -> list[ServiceInstance]:
-        services = self._state.services.of_alloc(alloc.id)
-        return [service for service in services if service.service_name not in self._overlooked]
-
-    def _has_routed_services(self, alloc: Allocation, services: list[ServiceInstance]) -> bool:
-        """They leave the catalog while a sidecar restarts, whereas those of other tasks stay."""
-        owners = {service.task for service in services}
-        return all(task in owners for task, _, _ in self._spec(alloc).routed)
-
-    def passes(self, alloc: Allocation, service: ServiceInstance) -> bool:
-        """Whether the status of one of the allocation's services is good enough."""
-        if service.status in (Health.PASSING, Health.UNCHECKED):
-            return True
-        settings = self._on_update(alloc, service)
-        if service.status is Health.WARNING:
-            return bool(settings & {"ignore_warnings", "ignore"})
-        return service.status is Health.FAILING and self._purpose is Purpose.UPDATE and "ignore" in settings
-
-    def _on_update(self, alloc: Allocation, instance: ServiceInstance) -> set[str]:
-        """The `on_update` of the checks that may have caused its status. A node reports only the worst one."""
-        group = self._spec(alloc)
-        owner = group.task(instance.task) or group
-        named = [service for service in owner.services if service.name == instance.service_name]
-        # an interpolated name, an alias or a proxy may belong to any of them
-        return {check.on_update for service in named or owner.services for check in service.checks}
+    def _is_starting(self, alloc: Allocation, condition: Condition) -> bool:
+        """Whether an instance that does not serve may simply be slow."""
+        if condition.phase is Phase.FAILING or alloc.id in self._hanging:
+            return False
+        return self._now_ns < condition.since_ns + self._rules.healthy_deadline_ns
 
     def _spec(self, alloc: Allocation) -> TaskGroup:
         """The group in the version that the allocation runs."""
@@ -332,12 +247,6 @@ def handing_over(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allo
 def absent_nodes(state: State) -> set[str]:
     """The ids of the nodes whose allocations may only seem healthy."""
     return {node.id for node in state.nodes() if node.is_absent}.union(state.unheard_nodes)
-
-
-def unrouted_checked_services(group: TaskGroup) -> set[str]:
-    """The names of the services that have checks, but no route."""
-    checked = {service.name for service in group.all_services if service.checks}
-    return checked - {service.name for _, service, _ in group.routed}
 
 
 def is_outstanding(grant: Grant | None, alloc: Allocation, now_ns: int) -> bool:

@@ -1,21 +1,23 @@
 """Counts the instances of a service or system group that are wanted, available, and expected soon. Pure.
 
-Theory: an instance that is not available is *expected* while planned work is stopping or starting it, up to a deadline.
-Every other one is missing, whatever the job's phase. So a kind of failure that nobody has foreseen is an outage too.
+Theory: an instance that is not available is *expected* until the deadline that was recorded when planned work stopped
+it. Every other one is missing, whatever the job's phase. So a failure that nobody has foreseen is an outage too.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from daemon.health.availability import Assessor, Purpose, slowest_rules
+from daemon.health.availability import Assessor, Purpose
+from daemon.health.conditions import absence_deadline_ns, gap_deadline_ns
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
-from daemon.health.transitions import Transitions, has_broken_down
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
+from daemon.model import absence
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.completion import stays_complete
+from daemon.model.condition import Condition, Phase
 from daemon.model.disruption import Availability
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -55,10 +57,9 @@ class GroupCensus:
         self._job = job
         self._group = group
         self._deadlines = deadlines
-        self._transitions = Transitions(state, group, deadlines)
         self._is_system = job.type is JobType.SYSTEM
         self._counters = state.summary(*job.key).summary.get(group.name) or GroupSummary()
-        self._start_limit_ns = slowest_rules(group).healthy_deadline_ns
+        self._start_limit_ns = absence.start_limit_ns(group)
 
     def by_counters(self) -> Census | None:
         """A shortcut for the two usual states of a large group, none of whose nodes is in doubt."""
@@ -113,7 +114,7 @@ class GroupCensus:
 
     def _count_live(self, census: Census, live: list[Allocation]) -> None:
         assessor = Assessor(self._state, self._job, self._group, Purpose.HEALTH, self._deadlines.now_ns)
-        changing: list[tuple[Allocation, Availability]] = []
+        changing: list[Allocation] = []
         for alloc in live:
             status = assessor.of(alloc)
             if why_in_doubt(self._state, alloc, self._group, self._deadlines):
@@ -121,25 +122,26 @@ class GroupCensus:
             elif status.is_serving:
                 census.available += 1
             elif status in (Availability.STARTING, Availability.STOPPING):
-                changing.append((self._whole(alloc), status))
+                changing.append(alloc)
             else:
                 census.failing.append(alloc)
         live_ids = {alloc.id for alloc in live} if changing else ()
-        for alloc, status in changing:
-            # the assessor's deadline is later than this one only after a restart or a slow launch
-            is_fresh = not self._deadlines.has_passed(alloc.create_time_ns + self._start_limit_ns)
-            if status is Availability.STOPPING or not is_fresh:
-                self._deadlines.check_again_in(_RECHECK_NS)
+        for alloc in changing:
             if alloc.overlaps in live_ids:
                 continue  # it fills no gap, so it must not make up for another instance that fails
-            if status is Availability.STOPPING:
-                is_planned = self._transitions.is_planned_stop(alloc)
-            else:
-                is_planned = self._transitions.is_planned_start(alloc, is_group_down=not census.available)
-            if is_planned:
+            if self._is_expected(alloc, assessor.condition(alloc), is_group_down=not census.available):
                 census.expected += 1
             else:
                 census.failing.append(alloc)
+
+    def _is_expected(self, alloc: Allocation, condition: Condition, *, is_group_down: bool) -> bool:
+        """Whether an instance that is stopping or starting is within its deadlines."""
+        deadlines_ns = [absence_deadline_ns(self._state, alloc, condition, self._group)]
+        if condition.phase is Phase.STARTING:
+            deadlines_ns.append(condition.since_ns + self._start_limit_ns)
+        # with `healthy_deadline` alone, a database that hangs after its move would be reported after six minutes
+        deadlines_ns.append(absence.stalled_at_ns(alloc, condition, is_urgent=is_group_down))
+        return not self._deadlines.has_passed(min(deadlines_ns))
 
     def _has_time_to_move(self, alloc: Allocation) -> bool:
         """It keeps serving while its drain or restart finds no room for it."""
@@ -186,18 +188,19 @@ class GroupCensus:
 
     def _is_planned_gap(self, alloc: Allocation) -> bool:
         """Whether its replacement waits for its end, or for the volume operation that has stopped it."""
-        if has_broken_down(alloc) or why_in_doubt(self._state, alloc, self._group, self._deadlines):
+        deadline_ns = gap_deadline_ns(alloc, self._group)
+        if self._deadlines.has_passed(deadline_ns):
+            return False
+        if why_in_doubt(self._state, alloc, self._group, self._deadlines):
             return False
         if not alloc.client_terminal:
-            return not self._transitions.is_slow_to_stop(alloc)
-        if not waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns):
-            return False
+            return True
         self._deadlines.check_again_in(_RECHECK_NS)
-        return not self._deadlines.has_passed(alloc.modify_time_ns + self._start_limit_ns)
+        return waits_for_volume(self._state, self._job, self._group, alloc, self._deadlines.now_ns)
 
     def _is_missed(self, alloc: Allocation) -> bool:
         """Whether it has failed, or had to leave and should have a replacement by now, whatever that waits for."""
-        if has_broken_down(alloc):
+        if alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST) or alloc.preempted_by_allocation:
             return True
         return alloc.awaits_replacement and self._deadlines.has_passed(alloc.modify_time_ns + SETTLE_NS)
 

@@ -13,11 +13,12 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from daemon.health import batch
-from daemon.health.availability import slowest_rules
 from daemon.health.census import Census, GroupCensus
+from daemon.health.conditions import condition_of
 from daemon.health.connectivity import blocked_ports, upstream_problem
 from daemon.health.crash_loops import FAILURES, PERIOD_MINUTES, looping_instances
 from daemon.health.deadlines import Deadlines
+from daemon.model.absence import start_limit_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
@@ -160,7 +161,7 @@ def _censuses(state: State, job: Job, deadlines: Deadlines, trusts_counters: boo
     first = next((group for group in job.task_groups if group.count), None)
     if is_system(job) and first is not None and not any(each.wanted for each in groups.values()):
         # a single group may match no node, but a job that runs nowhere is of no use
-        is_late = deadlines.has_passed(job.submit_time_ns + slowest_rules(first).healthy_deadline_ns)
+        is_late = deadlines.has_passed(job.submit_time_ns + start_limit_ns(first))
         is_evaluated = all(each.terminal for each in state.evals_by_job(*job.key))
         has_run = is_evaluated and any(allocs.values())
         groups[first.name] = Census(wanted=1, expected=0 if is_late or has_run else 1)
@@ -181,15 +182,12 @@ def _phase(state: State, job: Job) -> JobPhase:
 def _crashes(state: State, job: Job, deadlines: Deadlines) -> str:
     """A clause about a task that waits for a restart after a failure, or has just had one."""
     for alloc in filter(None, map(state.alloc, state.restarting(job.key, deadlines.now_ns))):
-        if alloc.terminal:
+        group = job.group(alloc.task_group)
+        if alloc.terminal or group is None:
             continue
-        for name, task in alloc.task_states.items():
-            if (
-                task.restarts
-                and not task.was_asked_to_restart
-                and not deadlines.has_passed(task.restarting_until_ns)
-            ):
-                return f"task {name!r} of {alloc.name} has been restarted after a failure"
+        crash = condition_of(state, alloc, group).crash
+        if crash is not None and not deadlines.has_passed(crash.settled_at_ns):
+            return f"task {crash.task!r} of {alloc.name} has been restarted after a failure"
     return ""
 
 

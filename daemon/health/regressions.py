@@ -7,13 +7,14 @@ promotes itself, it must also be true that its instances work now.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Collection
 from typing import NamedTuple
 
 from daemon.health.availability import Assessor, Purpose
-from daemon.health.transitions import was_paused
+from daemon.health.conditions import is_paused
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
-from daemon.model.disruption import BUDGET_SINCE
+from daemon.model.disruption import BUDGET_SINCE, Availability
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.state.state import State
@@ -62,11 +63,26 @@ def unavailable_allocs(
     follows_availability = health_check == "checks" or (health_check == "task_states" and not group.routed)
     if group.once or not allocs or not follows_availability:
         return []
-    unavailable = Assessor(state, job, group, Purpose.UPDATE, now_ns).unavailable(allocs)
-    return [alloc for alloc in unavailable if not _is_paused(state.alloc(alloc.id) or alloc)]
+    assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
+    # a backup or a move may take any time, which is no reason to revert a version
+    return [alloc for alloc in assessor.unavailable(allocs) if not is_paused(assessor.condition(alloc))]
 
 
-def _is_paused(alloc: Allocation) -> bool:
-    """A backup or a move may take any time, which is no reason to revert a version."""
-    has_crashed = any(task.is_crashing for task in alloc.task_states.values())
-    return was_paused(alloc) and not (alloc.all_run or has_crashed)
+def failing_canaries(
+    state: State, deployment: Deployment, groups: Collection[str] | None, now_ns: int
+) -> list[Allocation]:
+    """Those that were judged healthy, but fail now. `groups`: None for all."""
+    job = state.job_version(deployment.namespace, deployment.job_id, deployment.job_version)
+    if job is None or not deployment.active:
+        return []
+    failing = []
+    for name, progress in deployment.task_groups.items():
+        group = job.group(name)
+        if group is None or (groups is not None and name not in groups):
+            continue
+        assessor = Assessor(state, job, group, Purpose.UPDATE, now_ns)
+        for alloc in filter(None, map(state.alloc, progress.placed_canaries)):
+            is_counted = alloc.is_canary and alloc.is_healthy and not alloc.terminal
+            if is_counted and assessor.of(alloc) is Availability.FAILING:
+                failing.append(alloc)
+    return failing

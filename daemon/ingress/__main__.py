@@ -23,15 +23,17 @@ from daemon.ingress import caddy, handover, reloads
 from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
 from daemon.ingress.config import base_config
-from daemon.ingress.forwarding import CLIENT_FILE, without_kind
+from daemon.ingress.error_rates import ErrorWindow
+from daemon.ingress.first_probes import FirstProbes
+from daemon.ingress.forwarding import CLIENT_FILE, instance_name, without_kind
 from daemon.ingress.loader import CertificateFilter, Loader
 from daemon.ingress.outliers import TICK_S, Outliers
-from daemon.ingress.probe import responds
+from daemon.ingress.probe import send_probe
 from daemon.ingress.site import Site
 from daemon.ingress.table import Report, Table
 from daemon.ingress.upstreams import Upstreams
 from daemon.model.base import decode
-from daemon.model.ingress import REJECTED_CERTIFICATE
+from daemon.model.ingress import ErrorRate
 from daemon.proxy import control
 from plugins.helpers.kinds import CADDY
 from plugins.helpers.watchdog import Watchdog
@@ -43,6 +45,7 @@ _BATCH_S = 0.25
 _RETRY_S = 2.0
 #: the instances of a route are watched for so long after a request has arrived.
 _WATCHED_S = 10.0
+_REJECTED_CERTIFICATE = "Caddy rejects the certificate; replace it with one from another tool"
 
 
 class Ingress:
@@ -63,7 +66,9 @@ class Ingress:
         self._predecessors = handover.other_processes(Path())
         #: the Caddy of a predecessor, and why it runs in place of the configured one.
         self._fallback = self._fallback_reason = ""
-        self._outliers = Outliers(scope, lambda: self._table, responds)
+        self._outliers = Outliers(scope, lambda: self._table, send_probe)
+        self._first_probes = FirstProbes(scope, lambda: self._table, send_probe)
+        self._windows: dict[str, ErrorWindow] = {}
         upstreams.is_ejected = self._outliers.is_ejected
         self._changed = Signal()
         self._log = AccessLog()
@@ -89,6 +94,8 @@ class Ingress:
         self._upstreams.sticky_pools = {
             frontend.pool for frontend in table.config.frontends if frontend.route.sticky
         }
+        self._log.routes = {frontend.route.id: frontend.route for frontend in table.config.frontends}
+        self._first_probes.follow_table()
         self._changed.notify()
         return table.is_needed
 
@@ -97,16 +104,21 @@ class Ingress:
         now_s = monotonic()
         config = self._loaded.config
         errors = self._log.errors(now_s)
+        rejected = []
         for frontend in config.frontends:
             pair = config.certificates.get(frontend.route.host)
             if pair and self._filter.is_rejected(pair):
-                errors[frontend.route.id] = REJECTED_CERTIFICATE
+                rejected.append(frontend.route.id)
+                errors[frontend.route.id] = _REJECTED_CERTIFICATE
         report = Report(
             version=self._loaded.config_version,
             problem=self._problem,
             warning=self._fallback_reason,
             errors=errors,
+            rejected_certificates=tuple(rejected),
             hanging=self._outliers.hanging(),
+            failed_probes=self._outliers.failed_probes(),
+            first_probes=self._first_probes.results,
             release=encamp.__version__,
         )
         if with_statistics:
@@ -116,16 +128,32 @@ class Ingress:
                 report,
                 requests=requests,
                 unforwarded=unforwarded,
-                abandoned=self._log.take_abandoned(),
-                succeeded=self._log.take_succeeded(),
-                missing_pages=self._log.take_missing_pages(),
-                asked_pools=self._upstreams.asked_since(self._taken_s),
+                error_rates=self._error_rates(now_s),
                 seconds=seconds,
                 crash=self._crash,
             )
             self._taken_s = now_s
             self._crash = ""
         return report
+
+    def _error_rates(self, now_s: float) -> dict[str, ErrorRate]:
+        """Add the finished requests to the window of each route, and judge the routes that have fresh ones."""
+        table = self._table
+        samples = self._log.take_samples(now_s)
+        windows = {}
+        rates = {}
+        for frontend in table.config.frontends:
+            route = frontend.route
+            window = self._windows.get(route.id)
+            if (window is None and route.id not in samples) or frontend.pool in table.suspected:
+                continue
+            window = windows[route.id] = window or ErrorWindow()
+            instances = set(map(instance_name, table.pools.get(frontend.pool, ())))
+            window.update(samples.get(route.id, ()), instances, route.max_error_percent)
+            if (rate := window.rate(now_s, route.max_error_percent)) is not None:
+                rates[route.id] = rate
+        self._windows = windows
+        return rates
 
     async def run(self) -> None:
         """Start Caddy after the first table, and again whenever it ends. Runs for ever."""
@@ -175,22 +203,18 @@ class Ingress:
         self._loader.site = self._loader.site._replace(version=version)
 
     async def watch_instances(self) -> None:
-        """Tell the outlier detection about the pools that are in use and have several instances.
-
-        Runs for ever.
-        """
+        """Tell the outlier detection about the pools that are in use. Runs for ever."""
         while True:
             await asyncio.sleep(TICK_S)
-            table = self._table
-            asked = self._upstreams.asked_since(monotonic() - _WATCHED_S)
-            pools = {name for name in asked if len(table.pools.get(name, ())) > 1}
+            pools = set(self._upstreams.asked_since(monotonic() - _WATCHED_S))
             busy: set[str] = set()
             frontends = []
             if pools:
-                busy = without_kind(await caddy.busy_instances())
-                frontends = [frontend for frontend in table.config.frontends if frontend.pool in pools]
-            responded, abandoned = map(without_kind, self._log.take_instances())
+                busy = set(map(without_kind, await caddy.busy_instances()))
+                frontends = [frontend for frontend in self._table.config.frontends if frontend.pool in pools]
+            responded, abandoned = self._log.take_instances()
             self._outliers.observe(frontends, busy=busy, responded=responded, abandoned=abandoned)
+            self._first_probes.note_responses(responded)
 
     def end_predecessors(self) -> None:
         while self._predecessors:

@@ -1,12 +1,14 @@
 """Counts the requests of each route in Caddy's log, which is not stored. Pure."""
 
 from collections import defaultdict
-from contextlib import suppress
+from collections.abc import Mapping
 
 import msgspec
 
-from daemon.ingress.forwarding import DOWN, WAITING
+from daemon.ingress.error_rates import Sample
+from daemon.ingress.forwarding import DOWN, WAITING, without_kind
 from daemon.model.ingress import Requests
+from daemon.model.route import Route
 
 _LINE_MAX = 1 << 16
 #: what newer versions of Caddy log for a request that its client has given up.
@@ -14,11 +16,10 @@ _CLIENT_CLOSED = 499
 #: a gRPC server sends this by itself when its handler hangs.
 _DEADLINE_EXCEEDED = "4"
 _ERROR_KEPT_S = 300
-#: browsers cancel many requests sooner than this, without any fault of the service.
-_ABANDONED_MIN_US = 1_000_000
 #: a request that ends without a response after this time is a reason to probe its instance.
 _UNANSWERED_MIN_NS = 200_000_000
 _RECENT_NS = 2_000_000_000
+_DEFAULT_LIMITS = Route()
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -26,7 +27,7 @@ class _Line(msgspec.Struct, gc=False):
     msg: str = ""
     error: str = ""
     #: `ROUTE`, or for a forwarded request `ROUTE|INSTANCE MS/LENGTH ERROR`. `MS` is the time until the instance's
-    #: headers, if it has sent any, and `LENGTH` their Content-Length. `/1` follows for a GET of the route's own path.
+    #: headers, if it has sent any, and `LENGTH` their Content-Length.
     #: With h2c, `|GRPC_STATUS` follows the instance.
     user_id: str = ""
     status: int = 0
@@ -47,24 +48,31 @@ class _Counts(msgspec.Struct, gc=False):
     slowest_us: int = 0
 
 
+class _Finished(msgspec.Struct, gc=False):
+    """A `Sample`, while it is being counted."""
+
+    requests: int = 0
+    errors: int = 0
+    cause: str = ""
+
+
 class AccessLog:
     """Statistics by route and by instance. Requests that match no route are ignored."""
 
     def __init__(self) -> None:
         #: the last line that was not about a request, which says why Caddy has exited.
         self.last_message = ""
+        #: by id, for their limits.
+        self.routes: Mapping[str, Route] = {}
         self._rest = b""
         #: why Caddy could not read the rest of the response whose line comes next.
         self._read_error = ""
         self._counts: defaultdict[str, _Counts] = defaultdict(_Counts)
         self._unforwarded: defaultdict[str, int] = defaultdict(int)
-        self._abandoned: defaultdict[str, int] = defaultdict(int)
-        self._succeeded: set[str] = set()
+        #: by route and instance.
+        self._finished: defaultdict[tuple[str, str], _Finished] = defaultdict(_Finished)
         self._responding: set[str] = set()
         self._silent: set[str] = set()
-        #: the routes whose own path has a page, and those where it has disappeared.
-        self._pages: set[str] = set()
-        self._missing_pages: set[str] = set()
         self._errors: dict[str, tuple[float, str]] = {}
 
     def feed(self, data: bytes, now_s: float) -> None:
@@ -89,74 +97,67 @@ class AccessLog:
         route_id, _, instance = target.partition("|")
         instance, _, grpc_status = instance.partition("|")
         headers, _, error = rest.partition(" ")
-        headers_ms, _, details = headers.partition("/")
-        length, _, is_own_path = details.partition("/")
+        latency, _, length = headers.partition("/")
+        headers_ns = _nanoseconds(latency)
 
-        # what the request says about its instance
-        if instance.startswith((WAITING, DOWN)):
-            error = "no upstreams available"
-        elif headers_ms and grpc_status != _DEADLINE_EXCEEDED:
-            # only recent headers show that the instance responds; those of a WebSocket or download may be old
-            with suppress(ValueError):
-                if line.duration and line.duration - float(headers_ms) * 1e6 < _RECENT_NS:
-                    self._responding.add(instance)
-        elif instance and line.duration >= _UNANSWERED_MIN_NS:
-            self._silent.add(instance)
-
-        # what it says about its route
-        if is_own_path and headers_ms:
-            self._note_page(route_id, line.status)
-        duration_us = line.duration // 1000
         counts = self._counts[route_id]
         counts.total += 1
         if line.status >= 500:
             counts.errors += 1
-        if headers_ms and line.status < 400 and not error:
-            self._succeeded.add(route_id)
         if not is_forwarded:
             self._unforwarded[route_id] += 1
-        elif error:
-            self.add_error(route_id, f"status {line.status}: {error}", now_s)
-            if line.status == _CLIENT_CLOSED and duration_us >= _ABANDONED_MIN_US:
-                self._abandoned[route_id] += 1
-        elif line.status < 200 or line.status == _CLIENT_CLOSED:
-            if headers_ms:
-                return  # a WebSocket, for which Caddy 2.6 logs no status
-            if duration_us >= _ABANDONED_MIN_US:
-                self._abandoned[route_id] += 1
-                self.add_error(
-                    route_id, f"a client gave up after {duration_us / 1e6:.0f} s without a response", now_s
-                )
-        elif not duration_us:
-            # newer versions of Caddy log no duration for an interrupted response
-            with suppress(ValueError, OverflowError):
-                duration_us = int(float(headers_ms) * 1000)
-            self._count_interruption(route_id, now_s, has_length=bool(length))
+        elif instance.startswith((WAITING, DOWN)):
+            self.add_error(route_id, f"status {line.status}: no upstreams available", now_s)
+        else:
+            self._watch_instance(instance, line, None if grpc_status == _DEADLINE_EXCEEDED else headers_ns)
+            route = self.routes.get(route_id, _DEFAULT_LIMITS)
+            cause = self._failure(route, line, error, headers_ns, has_length=bool(length))
+            if cause is not None:
+                self._finish(route_id, instance, cause)
+            if cause and (error or line.status < 400):
+                self.add_error(route_id, cause, now_s)
+            if headers_ns is not None and not error and (line.status < 200 or line.status == _CLIENT_CLOSED):
+                return  # a WebSocket, whose duration is no latency. Caddy 2.6 logs no status for it
+        # newer versions of Caddy log no duration for an interrupted response
+        duration_us = (line.duration or headers_ns or 0) // 1000
         counts.timed += 1
         counts.duration_us += duration_us
         counts.slowest_us = max(counts.slowest_us, duration_us)
 
-    def _note_page(self, route_id: str, status: int) -> None:
-        """Track the status of the route's own path, to notice when a page that has worked turns into a 404."""
-        if 200 <= status < 400:
-            self._pages.add(route_id)
-        elif status == 404 and route_id in self._pages:
-            self._pages.remove(route_id)
-            self._missing_pages.add(route_id)
+    def _watch_instance(self, instance: str, line: _Line, headers_ns: int | None) -> None:
+        if headers_ns is None:
+            if instance and line.duration >= _UNANSWERED_MIN_NS:
+                self._silent.add(instance)
+        # only recent headers show that the instance responds; those of a WebSocket or download may be old
+        elif line.duration and line.duration - headers_ns < _RECENT_NS:
+            self._responding.add(instance)
 
-    def _count_interruption(self, route_id: str, now_s: float, *, has_length: bool) -> None:
-        """Count a response that ended early, if the preceding line of the log has given the cause."""
+    def _failure(
+        self, route: Route, line: _Line, error: str, headers_ns: int | None, *, has_length: bool
+    ) -> str | None:
+        """How a forwarded request has failed; "": it has not; None: its client has left, which proves nothing."""
+        if line.status != _CLIENT_CLOSED and route.is_error(line.status):
+            return f"status {line.status}: {error}" if error else f"status {line.status}"
+        waited_ns = line.duration if headers_ns is None else headers_ns
+        if 0 < route.max_latency_ns < waited_ns:
+            return f"no response for {waited_ns / 1e9:.1f} s, which exceeds max_latency"
+        if headers_ns is None:
+            return None
+        if line.duration:
+            return ""
+        # the response has ended early, and the preceding line of the log has given the cause
         cause = self._read_error
         self._read_error = ""
-        is_by_client = "canceled" in cause
-        # an event stream has no Content-Length, and normally ends when its client disconnects
-        if not cause or (is_by_client and not has_length):
-            return
-        self._abandoned[route_id] += 1
-        if is_by_client:
-            self.add_error(route_id, "a client gave up while it waited for the rest of a response", now_s)
-        else:
-            self.add_error(route_id, f"the instance broke off its response: {cause}", now_s)
+        # an event stream has no Content-Length, and may end at any time
+        is_broken_off = has_length and cause and "canceled" not in cause
+        return f"the instance broke off its response: {cause}" if is_broken_off else ""
+
+    def _finish(self, route_id: str, instance: str, cause: str) -> None:
+        finished = self._finished[route_id, instance]
+        finished.requests += 1
+        if cause:
+            finished.errors += 1
+            finished.cause = cause[:200]
 
     def add_error(self, route_id: str, text: str, now_s: float) -> None:
         self._errors[route_id] = now_s, text[:200]
@@ -171,29 +172,22 @@ class AccessLog:
         self._unforwarded.clear()
         return requests, unforwarded
 
-    def take_abandoned(self) -> dict[str, int]:
-        """How many requests since the last call were given up by a waiting client, or by the responding instance."""
-        taken = dict(self._abandoned)
-        self._abandoned.clear()
-        return taken
-
-    def take_succeeded(self) -> tuple[str, ...]:
-        """The routes whose instances have given a status below 400 since the last call."""
-        taken = tuple(self._succeeded)
-        self._succeeded.clear()
-        return taken
+    def take_samples(self, now_s: float) -> dict[str, list[Sample]]:
+        """By route, the requests that its instances have finished since the last call."""
+        samples = defaultdict(list)
+        for (route_id, instance), finished in self._finished.items():
+            sample = Sample(now_s, without_kind(instance), finished.requests, finished.errors, finished.cause)
+            samples[route_id].append(sample)
+        self._finished.clear()
+        return samples
 
     def take_instances(self) -> tuple[set[str], set[str]]:
         """The instances that have responded since the last call, and those for which a client has waited in vain."""
-        taken = self._responding, self._silent
-        self._responding, self._silent = set(), set()
-        return taken
-
-    def take_missing_pages(self) -> tuple[str, ...]:
-        """The routes whose own path has begun to get a 404 since the last call."""
-        taken = tuple(self._missing_pages)
-        self._missing_pages.clear()
-        return taken
+        responding = set(map(without_kind, self._responding))
+        silent = set(map(without_kind, self._silent))
+        self._responding.clear()
+        self._silent.clear()
+        return responding, silent
 
     def errors(self, now_s: float) -> dict[str, str]:
         """For each route, why Caddy has recently failed to forward a request."""
@@ -204,3 +198,10 @@ class AccessLog:
         return {
             route_id: f"{now_s - at_s:.0f} s ago, {text}" for route_id, (at_s, text) in self._errors.items()
         }
+
+
+def _nanoseconds(milliseconds: str) -> int | None:
+    try:
+        return int(float(milliseconds) * 1e6) if milliseconds else None
+    except (ValueError, OverflowError):
+        return None

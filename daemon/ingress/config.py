@@ -138,12 +138,7 @@ def _logged(route: Route, *rules: Json) -> Iterator[Json]:
             if route.protocol == "h2c":
                 target += "|{http.response.header.Grpc-Status}"
             headers = "{http.reverse_proxy.upstream.latency_ms}/{http.response.header.Content-Length}"
-            error = "{http.error.message}"
-            label |= {
-                "source": "{http.request.method} {http.request.orig_uri}",
-                "mappings": [{"input": f"GET {route.path}", "outputs": [f"{target} {headers}/1 {error}"]}],
-                "defaults": [f"{target} {headers} {error}"],
-            }
+            label["defaults"] = [f"{target} {headers} {{http.error.message}}"]
         yield rule | {"handle": (label, *rule["handle"])}
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from ipaddress import ip_address
 
 from daemon.ingress import proxies
@@ -66,9 +67,15 @@ def host_name(instance: Upstream, *, for_streams: bool = False) -> str:
     return f"{label}.{STREAM}.{ZONE}" if for_streams else f"{label}.{ZONE}"
 
 
-def without_kind(names: set[str]) -> set[str]:
-    """The host names of instances without their `STREAM` label."""
-    return {name.replace(f".{STREAM}.", ".") for name in names}
+@lru_cache(8192)
+def instance_name(instance: Upstream) -> str:
+    """The instance's name in Caddy's log and admin API."""
+    return f"{host_name(instance)}:{instance.port}"
+
+
+def without_kind(name: str) -> str:
+    """The name of an instance without its `STREAM` label."""
+    return name.replace(f".{STREAM}.", ".")
 
 
 def handlers(frontend: Frontend, config: IngressConfig, site: Site) -> Iterator[tuple[Json, Json]]:
@@ -129,7 +136,7 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
             "refresh": "250ms",
             "resolver": _resolver(site),
         },
-        "transport": _transport(frontend.transport, config, site),
+        "transport": _transport(frontend.transport, config, site) | _timeout(route),
         "load_balancing": {
             "selection_policy": _policy(frontend, subset, site),
             "try_duration": "5s",
@@ -141,6 +148,11 @@ def _handler(frontend: Frontend, subset: str, config: IngressConfig, site: Site)
     if site.has(STREAMS):
         handler["stream_close_delay"] = _STREAM_LIFETIME
     return handler
+
+
+def _timeout(route: Route) -> Json:
+    # Caddy reads a number as nanoseconds, and responds with 504
+    return {"response_header_timeout": route.response_timeout_ns} if route.response_timeout_ns else {}
 
 
 def _resolver(site: Site) -> Json:

@@ -2,7 +2,15 @@
 
 from daemon.config.settings import IngressNodeSettings
 from daemon.model.base import Wire
-from daemon.model.ingress import IngressConfig, Requests, Upstream
+from daemon.model.ingress import (
+    ErrorRate,
+    FirstProbe,
+    IngressConfig,
+    ProbeRequest,
+    ProbeResult,
+    Requests,
+    Upstream,
+)
 
 
 class Table(Wire, frozen=True, kw_only=True):
@@ -15,6 +23,10 @@ class Table(Wire, frozen=True, kw_only=True):
     config: IngressConfig = IngressConfig()
     pools_version: str = ""
     pools: dict[str, tuple[Upstream, ...]] = {}
+    #: as in `IngressWatchResponse`.
+    suspected: tuple[str, ...] = ()
+    checks: dict[str, ProbeRequest] = {}
+    first_probes: tuple[FirstProbe, ...] = ()
 
     @property
     def is_needed(self) -> bool:
@@ -22,25 +34,22 @@ class Table(Wire, frozen=True, kw_only=True):
 
 
 class Report(Wire, frozen=True, kw_only=True):
-    """The response of the process. The first five fields are as in `IngressReport`."""
+    """The response of the process. Fields without a comment are as in `IngressReport`."""
 
     version: str = ""
     problem: str = ""
     warning: str = ""
     errors: dict[str, str] = {}
+    rejected_certificates: tuple[str, ...] = ()
     hanging: dict[str, tuple[str, ...]] = {}
+    failed_probes: dict[str, dict[str, ProbeResult]] = {}
+    first_probes: dict[str, ProbeResult] = {}
+    #: the rest, but for `release`, comes only with the statistics.
+    error_rates: dict[str, ErrorRate] = {}
     #: by route, since the agent has last asked for statistics.
     requests: dict[str, Requests] = {}
     #: those of them that Caddy has refused or redirected.
     unforwarded: dict[str, int] = {}
-    #: those that a waiting client or the responding instance has given up.
-    abandoned: dict[str, int] = {}
-    #: the routes that have had a successful request.
-    succeeded: tuple[str, ...] = ()
-    #: the routes whose own path has begun to get a 404.
-    missing_pages: tuple[str, ...] = ()
-    #: the pools for which requests have arrived in that time.
-    asked_pools: tuple[str, ...] = ()
     seconds: float = 0.0
     #: why Caddy has exited in that time, if it has.
     crash: str = ""

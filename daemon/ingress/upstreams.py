@@ -108,7 +108,7 @@ class Upstreams:
         return WAITING if self.keeps_bodies else ""
 
     def asked_since(self, time_s: float) -> tuple[str, ...]:
-        """The pools for which requests have arrived. Caddy's log has a request only when it has ended."""
+        """The pools that are in use, so that their instances are worth watching."""
         return tuple(name for name, at_s in self._asked.items() if at_s >= time_s)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -11,16 +11,13 @@ from operator import itemgetter
 from typing import Any, ClassVar
 
 from daemon.model.base import Wire
+from daemon.model.condition import Condition
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
 from daemon.model.metrics import AllocMetric
+from daemon.model.older.stops import stop_reason_of
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
+from daemon.model.stops import RECORDS_SINCE, StopReason, StopRecord
 from daemon.model.tasks import TaskState
-
-#: why an allocation is stopped that the job still wants.
-NODE_LOST = "its node is down or gone"
-
-#: the description of an allocation that a volume operation has stopped.
-STOPPED_FOR_VOLUME = "alloc was stopped for a move, restore or backup of a volume"
 
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):
@@ -88,7 +85,9 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 class Allocation(Wire, frozen=True, kw_only=True):
     """One placed task group on one node."""
 
-    newer: ClassVar[dict[str, int]] = {"holds_quota": 4, "overlaps": 4}
+    newer: ClassVar[dict[str, int]] = {"holds_quota": 4, "overlaps": 4} | dict.fromkeys(
+        ("condition", "stop", "predecessor_stop", "awaits_probe"), RECORDS_SINCE
+    )
 
     id: str
     name: str
@@ -109,6 +108,13 @@ class Allocation(Wire, frozen=True, kw_only=True):
     client_status: ClientStatus = ClientStatus.PENDING
     client_description: str = ""
     task_states: dict[str, TaskState] = {}
+    #: None: its node has not stated one. `daemon.health.conditions.condition_of` has one for every allocation.
+    condition: Condition | None = None
+    #: why the servers have stopped it, and the allocation that it replaces if planned work has stopped that.
+    stop: StopRecord | None = None
+    predecessor_stop: StopRecord | None = None
+    #: it has routes, and no ingress node has had a response from it yet.
+    awaits_probe: bool = False
     deployment_status: AllocHealth | None = None
     reschedule_tracker: RescheduleTracker | None = None
     previous_allocation: str = ""
@@ -181,9 +187,14 @@ class Allocation(Wire, frozen=True, kw_only=True):
         return self.client_status == ClientStatus.LOST and not self.next_allocation
 
     @property
+    def stop_reason(self) -> StopReason | None:
+        """Why the servers have stopped it."""
+        return self.stop.reason if self.stop is not None else stop_reason_of(self.desired_description)
+
+    @property
     def awaits_volume(self) -> bool:
         """True when it was stopped for a volume operation, and has no replacement yet."""
-        return self.desired_description == STOPPED_FOR_VOLUME and not self.next_allocation
+        return self.stop_reason is StopReason.VOLUME and not self.next_allocation
 
     @property
     def awaits_replacement(self) -> bool:
@@ -242,6 +253,8 @@ class PortColumn(Wire, frozen=True, kw_only=True):
 class AllocBlock(Wire, frozen=True, kw_only=True):
     """`count` new placements of one group: common values once, and columns (little endian) for the rest."""
 
+    newer: ClassVar[dict[str, int]] = {"awaits_probe": RECORDS_SINCE}
+
     namespace: str
     job_id: str
     job_version: int
@@ -264,6 +277,7 @@ class AllocBlock(Wire, frozen=True, kw_only=True):
     allocated_resources: AllocatedResources
     metrics: AllocMetric | None = None
     canary: bool = False
+    awaits_probe: bool = False
     create_index: int = 0
     create_time_ns: int = 0
 
@@ -306,6 +320,7 @@ class AllocBlock(Wire, frozen=True, kw_only=True):
             deployment_id=self.deployment_id,
             allocated_resources=self.resources_of(row),
             deployment_status=AllocHealth(canary=True) if self.canary else None,
+            awaits_probe=self.awaits_probe,
             metrics=self.metrics,
             create_index=self.create_index,
             modify_index=self.create_index,

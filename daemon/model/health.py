@@ -22,6 +22,14 @@ def health_rules(job: Job, group: TaskGroup, deployment_id: str) -> UpdateStrate
     return None
 
 
+def slowest_rules(group: TaskGroup) -> UpdateStrategy | MigrateStrategy:
+    """The block with the longer `healthy_deadline`."""
+    update = group.update or UpdateStrategy()
+    if group.migrate is not None and group.migrate.healthy_deadline_ns > update.healthy_deadline_ns:
+        return group.migrate
+    return update
+
+
 def migrate_rules(group: TaskGroup) -> MigrateStrategy:
     """How many allocations of a group a drain may move at a time, and when the new ones count as healthy."""
     return group.migrate or MigrateStrategy()

@@ -1,16 +1,19 @@
 """What the servers store about ingress, and what they give to the ingress nodes. Pure."""
 
+import re
+from enum import StrEnum
 from typing import NamedTuple
 
 from daemon.model.acl import Sealed
 from daemon.model.base import Wire
-from daemon.model.route import Route
+from daemon.model.route import NO_TLS, Route
+from daemon.model.service import Check, Service
 
 CHALLENGE_PATH = "/.well-known/acme-challenge/"
 #: the name in the certificate for clients that name no route's host in their handshake, as many proxies do.
 DEFAULT_HOST = "ingress.encamp"
-#: in `IngressReport.errors`.
-REJECTED_CERTIFICATE = "Caddy rejects the certificate; replace it with one from another tool"
+#: the feature level of the ingress nodes that probe new instances, and apply a route's limits.
+PROBES_SINCE = 6
 
 
 class AcmeSettings(Wire, frozen=True, kw_only=True):
@@ -133,6 +136,58 @@ class Upstream(NamedTuple):
     is_canary: bool = False
 
 
+class ProbeRequest(Wire, frozen=True, kw_only=True):
+    """What an ingress node sends to find out whether an instance responds."""
+
+    method: str
+    target: str
+    host: str
+    scheme: str
+
+
+def probe_request(route: Route, service: Service | None) -> ProbeRequest:
+    """The service's own HTTP check, or else `OPTIONS`, so that a probe has no effect that the job has not asked for."""
+    method = "OPTIONS"
+    target = "/" if route.strip_path else route.path
+    if route.is_protected:
+        target = "*"  # the server as a whole: many handlers do their work whatever the method is
+    if service is not None:
+        checks = [check for check in service.checks if _can_be_repeated(check, service)]
+        if checks:
+            method = checks[0].method.upper()
+            target = checks[0].path
+    scheme = "http" if route.tls == NO_TLS else "https"
+    return ProbeRequest(method=method, target=target, host=route.host, scheme=scheme)
+
+
+def _can_be_repeated(check: Check, service: Service) -> bool:
+    """Whether an ingress node can send it. That reaches only the service's port, and interpolates nothing."""
+    is_plain = check.type == "http" and check.protocol == "http" and check.method.upper() in ("GET", "HEAD")
+    is_literal = re.fullmatch("/[!-~]*", check.path) is not None and "${" not in check.path
+    return is_plain and is_literal and check.port_label in ("", service.port_label)
+
+
+class ProbeResult(StrEnum):
+    """How a probe has ended."""
+
+    RESPONDED = "responded"
+    #: the instance has accepted the connection, and has kept it open or closed it without a response.
+    TIMED_OUT = "timed-out"
+    CLOSED = "closed"
+    #: nothing listens at the address, or no packets come back from it.
+    REFUSED = "refused"
+    UNREACHABLE = "unreachable"
+
+
+class FirstProbe(Wire, frozen=True, kw_only=True):
+    """The order to probe a port of a new instance."""
+
+    id: str
+    instance: Upstream
+    request: ProbeRequest
+    transport: Transport = Transport()
+
+
 class Requests(NamedTuple):
     """Counts the requests of a route. In the usage history, it takes the place of the first fields of a bucket."""
 
@@ -151,24 +206,21 @@ class ErrorRate(Wire, frozen=True, kw_only=True):
     requests: int = 0
     errors: int = 0
     is_failing: bool = False
-    #: requests arrive, and none ends.
-    hangs: bool = False
-    #: one of the latest requests has had a status below 400. The 404 of a scanner proves nothing.
-    has_success: bool = False
-    #: how the node's own probes fail, if the counts are theirs.
+    #: how the latest of the errors has failed, for people.
     cause: str = ""
-    #: the node has had no request for a while.
+    #: a leader of version 0.5 ends a failure only with this.
+    has_success: bool = False
+    #: only from nodes of version 0.5: the counts are those of open requests, or are long past.
+    hangs: bool = False
     is_stale: bool = False
 
 
 class RouteFailure(Wire, frozen=True, kw_only=True):
-    """`is_total`: nearly all requests fail. `instances`: the addresses of some that it had at that time."""
+    """`is_total`: nearly all requests fail."""
 
     text: str
     is_total: bool = False
     time_ns: int = 0
-    job_version: int = 0
-    instances: tuple[str, ...] = ()
 
 
 class FailingRoutes(Wire, frozen=True, kw_only=True):
@@ -198,11 +250,15 @@ class IngressReport(Wire, frozen=True, kw_only=True):
     warning: str = ""
     #: by route: what has gone wrong in the last minutes.
     errors: dict[str, str] = {}
-    #: the routes among those whose latest requests have all failed.
-    failing: tuple[str, ...] = ()
+    #: the routes whose certificate its Caddy cannot use.
+    rejected_certificates: tuple[str, ...] = ()
     #: by route: requests a second; None: not measured yet.
     rates: dict[str, float] | None = None
     #: by route.
     error_rates: dict[str, ErrorRate] = {}
     #: by route: the addresses of the instances that get no requests, because they have long given no response.
     hanging: dict[str, tuple[str, ...]] = {}
+    #: by route and address: the instances whose probes have long failed.
+    failed_probes: dict[str, dict[str, ProbeResult]] = {}
+    #: the latest result of each `FirstProbe`, by its id.
+    first_probes: dict[str, ProbeResult] = {}

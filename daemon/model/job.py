@@ -327,6 +327,17 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         return found
 
     @property
+    def probed(self) -> list[tuple[str, Service, str]]:
+        """Those of `routed` that an ingress node asks for a first response."""
+        return [routed for routed in self.routed if any(route.gets_first_probe for route in routed[1].routes)]
+
+    @property
+    def needs_first_response(self) -> bool:
+        """Whether only that response shows that an instance serves HTTP."""
+        services = (service for _, service, _ in self.probed)
+        return not all(any(check.type == "http" for check in service.checks) for service in services)
+
+    @property
     def route_ports(self) -> list[str]:
         """The ports at which the node's proxy accepts the ingress nodes."""
         ports = (port for network in self.networks if network.is_own for port in network.dynamic_ports)

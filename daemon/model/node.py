@@ -4,6 +4,7 @@ from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.levels import ATTRIBUTE
 
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
 #: so that they do not put the node into a class of its own.
@@ -297,6 +298,12 @@ class Node(Wire, frozen=True, kw_only=True):
     def quarantined(self) -> bool:
         """True when the node takes no new work because too much work failed there."""
         return self.quarantine is not None and not self.quarantine.held_back
+
+    @property
+    def feature_level(self) -> int:
+        """That of its agent. The first version reported none."""
+        reported = self.attributes.get(ATTRIBUTE, "")
+        return int(reported) if reported.isdecimal() and len(reported) < 10 else 1
 
     @property
     def disk_problem(self) -> str:

@@ -18,6 +18,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.resources import AllocatedResources, Usage
 from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.stops import RECORDS_SINCE, StopReason
 from daemon.model.volume import Binding, DynamicVolume, ReservedRoom, VolumeClaim, VolumeWriter
 
 
@@ -27,12 +28,14 @@ class AllocStop(Wire, frozen=True, kw_only=True):
     With `desired_status` evict, it makes room for `replaced_by`, an allocation of another job.
     """
 
-    newer: ClassVar[dict[str, int]] = {"next_allocation": 4}
+    newer: ClassVar[dict[str, int]] = {"next_allocation": 4, "reason": RECORDS_SINCE}
 
     alloc_id: str
     node_id: str
     desired_status: DesiredStatus = DesiredStatus.STOP
     desired_description: str = ""
+    #: None for an eviction.
+    reason: StopReason | None = None
     #: `lost` for an allocation whose node is down or gone; None keeps the status that the node reported.
     client_status: ClientStatus | None = None
     followup_eval_id: str = ""
@@ -188,6 +191,10 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     for_moves: dict[str, GroupAvailability] = {}
     #: the groups that keep the deployment from succeeding, because instances that it has counted are not available.
     regressed_groups: tuple[str, ...] = ()
+    #: all servers can read the reasons of stops.
+    records_stops: bool = False
+    #: an ingress node will ask new instances with routes for a first response.
+    has_prober: bool = False
     #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.
     forbidden_pools: tuple[str, ...] = ()
     #: the settings for the job's node pool.

@@ -10,6 +10,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.disruption import Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
+from daemon.model.older.conditions import latest_crash
 
 ALL_AT_ONCE = "100%"
 _DIGITS_MAX = 18
@@ -46,4 +47,8 @@ def has_restarted(alloc: Allocation, grant: Grant, task: str) -> bool:
         return False
     if task in alloc.task_states:
         return not alloc.task_states[task].waits_for_restart
-    return not any(state.waits_for_restart and not state.is_crashing for state in alloc.task_states.values())
+    crash = latest_crash(alloc)
+    crashed_task = crash.task if crash is not None and not crash.restarted_at_ns else ""
+    return not any(
+        state.waits_for_restart and name != crashed_task for name, state in alloc.task_states.items()
+    )

@@ -22,7 +22,9 @@ REQUEST_DRAIN_NS = 30 * NS_PER_S
 class Route(Wire, frozen=True, kw_only=True):
     """The requests for a host name, or for a path of it."""
 
-    newer: ClassVar[dict[str, int]] = {"sticky": 5, "redirect_http": 5}
+    newer: ClassVar[dict[str, int]] = {"sticky": 5, "redirect_http": 5} | dict.fromkeys(
+        ("response_timeout_ns", "max_error_percent", "error_statuses", "max_latency_ns", "probe"), 6
+    )
 
     host: str = ""
     path: str = "/"
@@ -35,6 +37,15 @@ class Route(Wire, frozen=True, kw_only=True):
     canary_percent: int = 0
     sticky: str = ""
     redirect_http: bool = True
+    #: how long a request waits for the headers of its response; 0: for ever.
+    response_timeout_ns: int = 0
+    #: from this share of failed requests on, the route is failing.
+    max_error_percent: int = 20
+    #: the responses that count as failed besides those from 500: by a status such as `403` or `4xx`, and by their time.
+    error_statuses: tuple[str, ...] = ()
+    max_latency_ns: int = 0
+    #: ingress nodes may send its instances requests of their own.
+    probe: bool = True
 
     @property
     def id(self) -> str:
@@ -44,6 +55,23 @@ class Route(Wire, frozen=True, kw_only=True):
     @property
     def is_protected(self) -> bool:
         return bool(self.allow or self.basic_auth)
+
+    @property
+    def gets_first_probe(self) -> bool:
+        """Whether a new instance is asked for a response. Not every gRPC server would give one."""
+        return self.probe and self.protocol != "h2c"
+
+    def is_error(self, status: int) -> bool:
+        """Whether a response with this status counts as failed."""
+        if status >= 500 or not self.error_statuses:
+            return status >= 500
+        return str(status) in self.error_statuses or f"{status // 100}xx" in self.error_statuses
+
+    @property
+    def has_limits(self) -> bool:
+        """Whether it sets a key about failing requests that ingress nodes before 0.6 ignore."""
+        limits = (self.response_timeout_ns, self.max_latency_ns, self.error_statuses)
+        return any(limits) or self.max_error_percent != Route().max_error_percent or not self.probe
 
     @property
     def strips_prefix(self) -> bool:

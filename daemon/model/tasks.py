@@ -1,6 +1,6 @@
 """State and events of a task as its node reports them. Pure."""
 
-from daemon.model.base import NS_PER_S, Wire
+from daemon.model.base import Wire
 from daemon.model.enums import TaskStateName
 
 
@@ -45,36 +45,6 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.state == TaskStateName.PENDING and self.restarts > 0
 
     @property
-    def is_stopping(self) -> bool:
-        """True when the task still runs, but its node has begun to stop or restart it."""
-        if self.state != TaskStateName.RUNNING:
-            return False
-        turns = (event.type for event in reversed(self.events) if event.type in _STARTS_AND_STOPS)
-        return next(turns, EventType.STARTED) != EventType.STARTED
-
-    @property
-    def is_crashing(self) -> bool:
-        """True when its last run has failed, and it is down for that reason or has failed before."""
-        cause = self.cause
-        if cause is None or REQUESTED in cause.details:
-            return False
-        return self.state != TaskStateName.RUNNING or self.policy_restarts > 1
-
-    @property
-    def was_asked_to_restart(self) -> bool:
-        """True when its present stop or its last restart is due to a user or a template, and not to a failure."""
-        has_ended = False
-        for event in reversed(self.events):
-            if event.type == EventType.RESTART_SIGNALED:
-                return REQUESTED in event.details
-            if event.type == EventType.SHUTDOWN_DELAY and not has_ended:
-                return True
-            if event.type in START_FAILURES or (event.type == EventType.STARTED and has_ended):
-                return False
-            has_ended |= event.type in (EventType.TERMINATED, EventType.RESTARTING)
-        return False
-
-    @property
     def restart_reason(self) -> str:
         """Why its node has last stopped it for a restart, or ""."""
         return next(
@@ -92,18 +62,6 @@ class TaskState(Wire, frozen=True, kw_only=True):
         details = (each.details for each in reversed(self.events) if each.type == EventType.RESTARTING)
         others = next(details, {}).get(OTHER_RESTARTS, "")
         return self.restarts - (int(others) if others.isdecimal() else 0)
-
-    @property
-    def restarting_until_ns(self) -> int:
-        """Until when the task counts as restarting: while it waits for its next start, and for a while after it.
-
-        A requested restart is no sign of a crash loop, so it ends with the start.
-        """
-        if self.waits_for_restart:
-            return _NEVER_NS
-        if not self.restarts or ((cause := self.cause) is not None and REQUESTED in cause.details):
-            return 0
-        return max(self.last_restart_ns, self.started_at_ns) + SETTLED_NS
 
     @property
     def last_end(self) -> TaskEvent | None:
@@ -141,9 +99,6 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.failed and any(ENDED_AGENT in event.details for event in self.events)
 
 
-#: a restarted task that has run for this long no longer counts as restarting.
-SETTLED_NS = 30 * NS_PER_S
-_NEVER_NS = 2**63 - 1
 #: detail of a driver failure: the start crashes the agent that tries it, so no other node should try it.
 ENDED_AGENT = "ended_agent"
 #: detail of the event of a failed task: the last lines that it wrote to standard error.
@@ -158,8 +113,6 @@ OOM_KILLS = "oom_kills"
 REQUESTED = "requested"
 #: detail of a restart: how many restarts so far were requested or followed a reboot.
 OTHER_RESTARTS = "other_restarts"
-#: begins the message of a template that waits for a variable, a service or a secret.
-MISSING_INPUT = "Missing: "
 
 
 class EventType:
@@ -216,6 +169,3 @@ CHECK_EVENTS = frozenset(
     {EventType.CHECK_FAILING, EventType.CHECK_PENDING, EventType.CHECK_WARNING, EventType.CHECK_PASSING}
 )
 _ENDS = START_FAILURES | {EventType.TERMINATED}
-_STARTS_AND_STOPS = frozenset(
-    {EventType.STARTED, EventType.SHUTDOWN_DELAY, EventType.RESTART_SIGNALED, EventType.KILLING}
-)

@@ -46,8 +46,6 @@ OPERATIONS_SINCE = 4
 LISTING = "listing"
 #: the feature level of pauses, backups of several volumes, the writers of snapshots and the identity of directories.
 PAUSES_SINCE = 5
-#: the reason in the events of a task that an operation has stopped inside its allocation.
-PAUSE_REASON = "It is paused for a backup, move or restore of its volume"
 
 
 def plugin_attribute(plugin_id: str) -> str:

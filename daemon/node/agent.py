@@ -401,7 +401,6 @@ class NodeAgent:
             self.ingress = NodeIngress(directory, settings, self.identity, self._server, self.usage.add)
             self._loops.keep("routes", self.ingress.watch)
             self._loops.keep("ingress", self.ingress.keep_process)
-            self._loops.keep("route probes", self.ingress.probes.run)
 
     def _use_mesh(self) -> Mesh:
         if self._mesh is None:

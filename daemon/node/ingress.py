@@ -9,6 +9,7 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
+from math import inf
 from pathlib import Path
 from time import monotonic
 
@@ -16,19 +17,16 @@ from msgspec.structs import replace
 
 from daemon.aio.futures import first
 from daemon.aio.signal import Signal
-from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest
+from daemon.api.ingress import NODE_WATCH_INGRESS, IngressWatchRequest, IngressWatchResponse
 from daemon.config.settings import IngressNodeSettings
-from daemon.ingress.error_rates import ErrorWindow
 from daemon.ingress.table import Report, Table
 from daemon.model.addresses import is_loopback
 from daemon.model.errors import EncampError
-from daemon.model.ingress import ErrorRate, IngressReport, Requests, Upstream
+from daemon.model.ingress import IngressReport, Upstream
 from daemon.model.usage import Bucket, route_series
 from daemon.node.detached import DetachedProcess
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
-from daemon.node.route_probes import RouteProbes
-from daemon.node.stalls import stalls_of
 from daemon.node.usage.core import Key
 from plugins.helpers.kinds import INGRESS
 from plugins.python_command import find_program
@@ -37,12 +35,12 @@ log = logging.getLogger("encamp.ingress")
 #: between two reports to the leader: with routes, without any, and while Caddy reloads.
 _REPORT_S, _IDLE_S, _RELOADING_S = 3.0, 60.0, 0.1
 _CALL_S, _RETRY_S = 5.0, 0.5
-#: how long the search for hanging requests may delay a new table.
-_MEASURE_S = 0.3
+#: a deployment waits for the first response of a new instance, so for a while there are more reports.
+_PROBING_S, _PROBING_FOR_S = 0.2, 30.0
 
 
 class NodeIngress:
-    """Owned by the node agent, which runs `watch`, `keep_process` and `probes.run`."""
+    """Owned by the node agent, which runs `watch` and `keep_process`."""
 
     def __init__(
         self,
@@ -68,15 +66,14 @@ class NodeIngress:
         )
         #: by (namespace, job, route): the `Requests` since the agent has started.
         self.totals: dict[tuple[str, str, str], Bucket] = {}
-        #: by route, with the instances that have had those requests.
-        self._windows: dict[str, tuple[ErrorWindow, set[Upstream]]] = {}
-        self._suspected: set[str] = set()
-        self.probes = RouteProbes(lambda: self._table)
+        self._first_probes_since_s = -inf
 
     @property
     def _pause_s(self) -> float:
         if self._report.version != self._table.config_version and not self._report.problem:
             return _RELOADING_S
+        if self._table.first_probes and monotonic() < self._first_probes_since_s + _PROBING_FOR_S:
+            return _PROBING_S
         return _REPORT_S if self._table.is_needed else _IDLE_S
 
     async def watch(self) -> None:
@@ -98,15 +95,27 @@ class NodeIngress:
                 log.debug("cannot read the routes: %s", error)
                 await asyncio.sleep(_RETRY_S)
                 continue
-            self._suspected = set(news.suspected)
             if news.config is not None:
                 table = replace(table, config=news.config, config_version=news.config_version)
             if news.pools is not None:
-                pools = {name: tuple(filter(self._can_reach, pool)) for name, pool in news.pools.items()}
-                table = replace(table, pools=pools, pools_version=news.pools_version)
+                table = self._with_instances(table, news.pools, news)
             if table is not self._table:
                 self._table = table
                 self._changed.notify()
+
+    def _with_instances(
+        self, table: Table, pools: dict[str, tuple[Upstream, ...]], news: IngressWatchResponse
+    ) -> Table:
+        if not set(news.first_probes).issubset(table.first_probes):
+            self._first_probes_since_s = monotonic()
+        return replace(
+            table,
+            pools_version=news.pools_version,
+            pools={name: tuple(filter(self._can_reach, pool)) for name, pool in pools.items()},
+            suspected=news.suspected,
+            checks=news.checks,
+            first_probes=tuple(probe for probe in news.first_probes if self._can_reach(probe.instance)),
+        )
 
     def drop_routes(self) -> None:
         """Close the ports. Clients then try another ingress node, instead of waiting for outdated instances."""
@@ -126,15 +135,15 @@ class NodeIngress:
                 await self._update()
                 if self._table.is_needed and monotonic() >= statistics_due_s:
                     self._add_statistics(await self._process.stats())
-                    error_rates = await self._error_rates()
-                    self._report = replace(self._report, error_rates=error_rates)
                     statistics_due_s = monotonic() + _REPORT_S / 2
             except OSError as error:
                 problem = str(error) or "the ingress process does not respond"
                 if problem != self._report.problem and self._table.is_needed:
                     log.warning("this node cannot serve routes: %s", problem)
                 self._loaded_table = None
-                self._report = replace(self._report, problem=problem, rates=None)
+                self._report = replace(
+                    self._report, problem=problem, rates=None, error_rates={}, failed_probes={}
+                )
             process_end = [] if self._process.has_ended.is_set() else [self._process.has_ended.wait()]
             await first(self._changed.wait_past(seen, self._pause_s), *process_end)
 
@@ -190,7 +199,10 @@ class NodeIngress:
             problem=problem,
             warning=warning,
             errors=status.errors,
+            rejected_certificates=status.rejected_certificates,
             hanging=status.hanging,
+            failed_probes=status.failed_probes,
+            first_probes=status.first_probes,
         )
 
     def _choose_program(self, program: str | None) -> None:
@@ -207,7 +219,7 @@ class NodeIngress:
             self._stamp = stamp
 
     def _add_statistics(self, report: Report) -> None:
-        """Add the statistics of the process to the totals, the usage history, the report and the error windows."""
+        """Add the statistics of the process to the totals, the usage history and the report."""
         if report.crash not in ("", self._report.problem):
             log.warning("%s", report.crash)
         self._add_to_totals(report)
@@ -215,16 +227,7 @@ class NodeIngress:
             id_: (requests.total - report.unforwarded.get(id_, 0)) / report.seconds
             for id_, requests in report.requests.items()
         }
-        # a route is failing if all its new requests have failed; one without new requests keeps its last verdict
-        failing = dict.fromkeys(self._report.failing, True)
-        failing |= {id_: requests.errors == requests.total for id_, requests in report.requests.items()}
-        self._report = replace(
-            self._report,
-            rates=rates,
-            failing=tuple(id_ for id_ in report.errors if failing.get(id_)),
-        )
-        self._add_to_windows(report)
-        self.probes.observe(report)
+        self._report = replace(self._report, rates=rates, error_rates=report.error_rates)
 
     def _add_to_totals(self, report: Report) -> None:
         """Add the new requests of each route to its total and its usage history. Removed routes are forgotten."""
@@ -236,58 +239,6 @@ class NodeIngress:
                 totals[key] = totals[key].merged(Bucket(*new))
                 self._record(Key(frontend.namespace, route_series(frontend.route.id)), Bucket(*new))
         self.totals = totals
-
-    def _add_to_windows(self, report: Report) -> None:
-        """Add the report's requests to the error window of each route.
-
-        A window forgets its failures when none of the instances that had them is usable any more: new instances are not
-        to blame, and a route without instances is known to fail anyway.
-        """
-        before = self._windows
-        self._windows = {}
-        now_s = monotonic()
-        asked = set(report.asked_pools)
-        succeeded = set(report.succeeded)
-        for frontend in self._table.config.frontends:
-            id_ = frontend.route.id
-            instances = set(self._table.pools.get(frontend.pool, ()))
-            if frontend.pool in self._suspected:
-                instances.clear()
-            window, former_instances = before.get(id_) or (ErrorWindow(), set())
-            requests = report.requests.get(id_, Requests())
-            forwarded = requests.total - report.unforwarded.get(id_, 0)
-            window.note_arrivals(
-                now_s,
-                requests if forwarded else None,
-                has_arrivals=frontend.pool in asked,
-                has_success=id_ in succeeded,
-            )
-            window.add(
-                now_s, forwarded, requests.errors, report.abandoned.get(id_, 0), has_success=id_ in succeeded
-            )
-            if instances.isdisjoint(former_instances):
-                window.forget_failures()
-            elif not forwarded and frontend.pool not in asked:
-                # remember the instances that last had traffic, so that their gradual replacement is noticed
-                instances = former_instances
-            self._windows[id_] = window, instances
-
-    async def _error_rates(self) -> dict[str, ErrorRate]:
-        """The error rate of each route with requests. For one that may hang, its connections are examined first."""
-        now_s = monotonic()
-        table = self._table
-        for frontend in table.config.frontends:
-            window, _ = self._windows[frontend.route.id]
-            # with HTTP/2 or TLS, the data on a connection need not be a request or its response
-            is_plain = not (frontend.transport.is_http2 or frontend.transport.authority)
-            if not is_plain or not window.may_hang(now_s):
-                window.note_stalls(now_s, None)
-            elif monotonic() < now_s + _MEASURE_S:
-                window.note_stalls(now_s, await stalls_of(table.pools.get(frontend.pool, ())))
-        rates = {
-            id_: self.probes.corrected(id_, window.rate(now_s)) for id_, (window, _) in self._windows.items()
-        }
-        return {id_: rate for id_, rate in rates.items() if rate.requests}
 
     async def _end_predecessors(self) -> None:
         """Kill the remaining ingress processes.

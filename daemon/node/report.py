@@ -78,6 +78,7 @@ class Reporter:
                 alloc,
                 client_status=status,
                 client_description=why,
+                condition=None,
                 metrics=None,
                 reschedule_tracker=None,
                 allocated_resources=AllocatedResources(),

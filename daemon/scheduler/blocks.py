@@ -51,6 +51,7 @@ def block_of(at: GroupContext, rows: list[int], indexes: list[int], *, canary: b
         eval_id=plan.input.evaluation.id,
         deployment_id=plan.deployment_id,
         canary=canary,
+        awaits_probe=_awaits_probe(at),
         count=len(rows),
         ids=plan.ids.uuids(len(rows)),
         nodes=picked(fleet.ids, nodes),
@@ -128,6 +129,10 @@ def _addresses(fleet: Fleet, nodes: list[int], port: Port) -> tuple[str, ...]:
     return addresses[:1] if len(set(addresses)) == 1 else addresses
 
 
+def _awaits_probe(at: GroupContext) -> bool:
+    return at.plan.input.has_prober and bool(at.group.probed)
+
+
 def row_of(
     at: GroupContext, request: Replace, row: int, ports: tuple[AllocatedPort, ...], assigned: AssignedUnits
 ) -> Allocation:
@@ -160,6 +165,7 @@ def row_of(
         reschedule_tracker=tracker,
         previous_allocation=previous.id,
         overlaps=request.overlaps,
+        awaits_probe=_awaits_probe(at),
         metrics=at.metric,
         create_time_ns=plan.input.now_ns,
         modify_time_ns=plan.input.now_ns,

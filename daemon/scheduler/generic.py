@@ -11,20 +11,22 @@ from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.job import Job
 from daemon.model.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
+from daemon.model.stops import STOP_DESCRIPTIONS, StopReason
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
 from daemon.scheduler.place_group import Placed
-from daemon.scheduler.reconcile.decision import MIGRATING, UPDATED, GroupDecision, Replace, Stop
+from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.reconciler import Reconciler
 
 
-def stop_record(stop: Stop) -> AllocStop:
+def plan_stop(stop: Stop) -> AllocStop:
     """The stop as the plan contains it."""
     return AllocStop(
         alloc_id=stop.alloc.id,
         node_id=stop.alloc.node_id,
-        desired_description=stop.description,
+        desired_description=STOP_DESCRIPTIONS[stop.reason],
+        reason=stop.reason,
         client_status=stop.client_status,
         next_allocation=stop.next_allocation,
     )
@@ -55,7 +57,7 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
     outcome.deployment_changes = deployments.changes
     for decision in decisions:
         for stop in decision.stops:
-            outcome.stops.append(stop_record(stop))
+            outcome.stops.append(plan_stop(stop))
             if placer:
                 placer.plan.working.end(stop.alloc, is_lost=stop.client_status is not None)
         outcome.waits(decision)
@@ -103,7 +105,7 @@ def _as_they_were(input_: EvalInput, name: str, requests: list[Replace]) -> Grou
         replacements=[
             replace(each, version=versions.get(each.previous.job_version))
             for each in requests
-            if each.description != UPDATED and not each.reschedule
+            if each.reason is not StopReason.UPDATE and not each.reschedule
         ],
     )
 
@@ -114,7 +116,7 @@ def _annotation(decision: GroupDecision) -> GroupAnnotation:
         ignore=decision.ignored,
         place=len(decision.fresh) + len(decision.replacements) - now - decision.migrated,
         migrate=decision.migrated,
-        stop=sum(stop.description != MIGRATING for stop in decision.stops),
+        stop=sum(stop.reason is not StopReason.MIGRATION for stop in decision.stops),
         in_place_update=len(decision.in_place),
         destructive_update=len(decision.destructive),
         canary=len(decision.canaries),

@@ -24,8 +24,9 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import NodeView
+from daemon.model.stops import StopReason
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
-from daemon.scheduler.reconcile.decision import ASKED, NODE_LOST, NOT_TARGETED, GroupDecision, Stop
+from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 
 
 class Targets(NamedTuple):
@@ -86,7 +87,7 @@ class Nodewise:
             return False
         what = fate(alloc, self.nodes.get(alloc.node_id), group.disconnect, self.now_ns, self.eval_id)
         if what is Fate.LOST:
-            decision.stops.append(Stop(alloc, NODE_LOST, ClientStatus.LOST))
+            decision.stops.append(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST))
             return False
         if what is Fate.DISCONNECTING:
             decision.unknown.append((self.now_ns + lost_after_ns(group.disconnect), alloc))
@@ -98,7 +99,7 @@ class Nodewise:
         if what is Fate.RECONNECTING:
             decision.reconnected.append(alloc)
         if alloc.desired_transition.migrate:
-            decision.stops.append(Stop(alloc, ASKED))
+            decision.stops.append(Stop(alloc, StopReason.REQUEST))
             return False
         node = self.nodes.get(alloc.node_id)
         if node is not None and node.draining:
@@ -119,7 +120,7 @@ class Nodewise:
             return False
         targeted = targets.feasible if changed else targets.keeping
         if row < 0 or (not ready and changed) or (ready and not targeted[row]):
-            decision.stops.append(Stop(alloc, NOT_TARGETED))
+            decision.stops.append(Stop(alloc, StopReason.NODE_NOT_TARGETED))
             return False
         missing[row] = False
         if ready and self.begins_anew(alloc):

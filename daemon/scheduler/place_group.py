@@ -17,6 +17,7 @@ from daemon.model.enums import DesiredStatus
 from daemon.model.metrics import AllocMetric, NodeScore
 from daemon.model.plan import AllocMark, AllocStop
 from daemon.model.quota import charge_of
+from daemon.model.stops import STOP_DESCRIPTIONS
 from daemon.scheduler.blocks import block_of, row_of
 from daemon.scheduler.context import GroupContext
 from daemon.scheduler.fit.feasible import Check
@@ -156,11 +157,13 @@ class GroupPlacer(GroupContext):
             alloc = self._preempting(alloc, eviction)
         placed.allocs.append(alloc)
         if request.tied:
+            assert request.reason is not None
             placed.stops.append(
                 AllocStop(
                     alloc_id=previous.id,
                     node_id=previous.node_id,
-                    desired_description=request.description,
+                    desired_description=STOP_DESCRIPTIONS[request.reason],
+                    reason=request.reason,
                     replaced_by=alloc.id,
                 )
             )

@@ -21,11 +21,12 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import UpdateStrategy
+from daemon.model.stops import StopReason
 from daemon.scheduler.blocks import block_of
 from daemon.scheduler.explain.nearest import explained
 from daemon.scheduler.explain.report import GroupView, build_metric
 from daemon.scheduler.fit.feasible import conjunction
-from daemon.scheduler.generic import in_place, stop_record
+from daemon.scheduler.generic import in_place, plan_stop
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.nodewise import Nodewise, Targets
 from daemon.scheduler.outcome import Outcome
@@ -34,7 +35,7 @@ from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
-from daemon.scheduler.reconcile.decision import NODE_LOST, UPDATED, GroupDecision, Replace, Stop
+from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.pacing import Pacing
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
@@ -50,7 +51,7 @@ def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         outcome = Outcome(input_, fleet, ids)
         reconciler = Reconciler(input_, lambda _alloc, _group: False)
         for decision in reconciler.run():
-            outcome.stops.extend(stop_record(stop) for stop in decision.stops)
+            outcome.stops.extend(plan_stop(stop) for stop in decision.stops)
             outcome.annotations[decision.name] = GroupAnnotation(stop=len(decision.stops))
         outcome.deployment_changes = reconciler.deployments.changes
         return outcome.attempt()
@@ -109,7 +110,7 @@ class _System:
 
     def _stop(self, stops: list[Stop]) -> None:
         for stop in stops:
-            self.outcome.stops.append(stop_record(stop))
+            self.outcome.stops.append(plan_stop(stop))
             self.placer.plan.working.end(stop.alloc, is_lost=stop.client_status is not None)
 
     def _group(self, group: TaskGroup, allocs: list[Allocation]) -> None:
@@ -126,7 +127,7 @@ class _System:
         destructive = self.judge.judge(group, allocs, targets, missing, decision)
         self._back_off(allocs, missing, decision)
         stuck = stuck_on_lost_nodes(allocs, self.nodes)
-        decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
+        decision.stops.extend(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         self._stop(self.handover.defer(decision.stops))
         before, placed = len(self.outcome.blocks), Placed()
         if group.count > 0:
@@ -185,7 +186,7 @@ class _System:
         pacing = Pacing(self.input, group, decision)
         pacing.expect(new)
         decision.destructive = [
-            Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
+            Replace(alloc.index, alloc, tied=True, reason=StopReason.UPDATE, canary=bool(wanted))
             for alloc in pacing.updates(candidates, budget)
         ]
         decision.waiting = len(destructive) - len(decision.destructive)

@@ -39,6 +39,7 @@ from daemon.server.controllers.gc.rules import Ages
 from daemon.server.controllers.heartbeats.controller import HeartbeatController
 from daemon.server.controllers.ingress.certificates import AskAcme, CertificateController
 from daemon.server.controllers.ingress.failure_controller import RouteFailureController
+from daemon.server.controllers.ingress.probe_controller import FirstProbeController
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.server.controllers.key_rotation import KeyRotation
 from daemon.server.controllers.launches.controller import LaunchController
@@ -113,6 +114,7 @@ class Leader:
         self.alerts = add(AlertController(context, members, pool, examine, routes, self.waits, encrypter))
         self.routes = add(routes)
         add(RouteFailureController(context, routes))
+        add(FirstProbeController(context, routes))
         self.autoscaler = add(Autoscaler(context, routes))
         self.certificates = add(CertificateController(context, routes, tokens, acme))
         self.deliveries = add(deliveries)
@@ -184,6 +186,7 @@ class Leader:
         self._context.state.unheard_nodes = frozenset()
         self._context.state.overdue_nodes = frozenset()
         self._context.state.hanging_allocs = frozenset()
+        self._context.state.has_prober = False
         await self.evaluation.close()
 
     def _load(self) -> Load:

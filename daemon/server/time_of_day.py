@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, RescheduleEvent
+from daemon.model.condition import Condition, Crash
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, VersionTag
@@ -23,6 +24,7 @@ from daemon.model.rebalance import Rebalance
 from daemon.model.scaling import ScalingEvent
 from daemon.model.server import ServerHealth
 from daemon.model.service import ServiceInstance
+from daemon.model.stops import StopRecord
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.model.variable import RootKey
 from daemon.model.volume import VolumeOperation
@@ -33,6 +35,8 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     AllocBlock: ("create_time_ns",),
     AllocHealth: ("timestamp_ns",),
     Allocation: ("away_since_ns", "create_time_ns", "modify_time_ns"),
+    Condition: ("since_ns", "started_at_ns", "running_since_ns"),
+    Crash: ("restarted_at_ns",),
     Deployment: ("create_time_ns", "modify_time_ns"),
     DrainMetadata: ("started_at_ns", "updated_at_ns"),
     DrainStrategy: ("started_at_ns", "force_deadline_ns"),
@@ -49,6 +53,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     ScalingEvent: ("time_ns",),
     ServerHealth: ("stable_since_ns",),
     ServiceInstance: ("pass_time_ns",),
+    StopRecord: ("until_ns", "started_at_ns"),
     TaskEvent: ("time_ns",),
     TaskState: ("last_restart_ns", "started_at_ns", "finished_at_ns"),
     VersionTag: ("tagged_time_ns",),

@@ -68,6 +68,8 @@ class State:
         self.overdue_nodes: frozenset[str] = frozenset()
         #: not replicated either: allocations that pass their checks, but respond to no request of their routes.
         self.hanging_allocs: frozenset[str] = frozenset()
+        #: not replicated either: an ingress node can ask new instances for their first response.
+        self.has_prober = False
 
     # writing -------------------------------------------------------------------------------------------
 
@@ -411,7 +413,7 @@ class State:
         return self._tables.allocs.reports(key)
 
     def alloc_outlines(self, namespace: str, job_id: str) -> Iterator[Allocation]:
-        """A job's allocations. Do not use their names and ports, nor what nodes report besides status and health."""
+        """A job's allocations. Of what nodes report, use only status, condition and health; and no names or ports."""
         return self._tables.allocs.outlines((namespace, job_id))
 
     def allocs_by_node(self, node_id: str) -> Iterator[Allocation]:
@@ -434,11 +436,15 @@ class State:
         return counts is not None and counts.live == sum(counts.versions.values())
 
     def restarting(self, key: JobKey, now_ns: int) -> list[str]:
-        """Ids of a job's running allocations with a task that waits for a restart, or has just had one."""
+        """Ids of a job's running allocations with a task that is being restarted, or has just crashed."""
         return self._tables.allocs.restarts.of_job(key, now_ns)
 
+    def is_restarting(self, alloc: Allocation, now_ns: int) -> bool:
+        """Whether `restarting` lists the allocation."""
+        return self._tables.allocs.restarts.is_restarting(alloc, now_ns)
+
     def restarted(self, key: JobKey) -> Collection[str]:
-        """Ids of a job's running allocations that have a restart among their events. Do not keep them."""
+        """Ids of a job's running allocations that have crashed, or are being restarted. Do not keep them."""
         return self._tables.allocs.restarts.ever(key)
 
     def grants(self, key: JobKey) -> Mapping[str, Grant]:

@@ -54,7 +54,7 @@ from daemon.model.vault import VaultGrant
 from daemon.model.volume import DynamicVolume, JobBindings, ReservedRoom, VolumeClaim
 from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
-from daemon.state.allocs.rows import Patch, Row, StoredBlock
+from daemon.state.allocs.rows import ConditionPatch, Patch, Row, StoredBlock
 from daemon.state.allocs.table import AllocTable, JobKey
 from daemon.state.calendar import Calendar
 from daemon.state.csi_table import VolumeNodeTable
@@ -277,7 +277,7 @@ class Tables:
         self.allocs = AllocTable(self.codes)
         indexed("blocks", StoredBlock, self.allocs.blocks, "allocs", None)
         indexed("rows", Row, self.allocs.rows, "allocs", None)
-        indexed("patches", Patch, self.allocs.patches, "allocs", None)
+        indexed("patches", Patch | ConditionPatch, self.allocs.patches, "allocs", None)
         # fmt: on
 
     def _table(

@@ -120,6 +120,8 @@ class SimProber:
     def _probe(self, alloc_id, probe):
         running = [task for task in self._machine.tasks.values() if task.is_running]
         tasks = [task for task in running if task.config.alloc_id == alloc_id]
+        if probe.type == "tcp" and any(task.config.env.get("OPENS_PORT") for task in tasks):
+            return Result(good=True)
         if any(task.hangs for task in tasks):
             return Result(good=False, output="timed out", is_inconclusive=True)
         if not any(task.responds for task in tasks):

@@ -6,10 +6,11 @@ import asyncio
 
 from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.model.ingress import IngressReport
+from daemon.model.ingress import IngressReport, ProbeResult
 from daemon.model.policies import SECOND
 
 _WAIT_S = 10
+_PROBING_S = 0.25
 
 
 class SimProxy:
@@ -20,6 +21,9 @@ class SimProxy:
         self._identity = node.identity
         self._frontends = ()
         self._pools = {}
+        self._first_probes = ()
+        #: its probes reach no instance.
+        self.is_behind_firewall = False
         self.services = services
         self.endpoints = {}
 
@@ -34,13 +38,15 @@ class SimProxy:
         """Runs in the agent's process, like `watch` in daemon/node/ingress.py."""
         table = api.IngressWatchResponse()
         while True:
+            results = {probe.id: self._probe(probe.instance) for probe in self._first_probes}
+            wait_s = _PROBING_S if results else _WAIT_S
             request = api.IngressWatchRequest(
                 node_id=self._identity.node_id,
                 secret_id=self._identity.secret_id,
                 config_version=table.config_version,
                 pools_version=table.pools_version,
-                report=IngressReport(version=table.config_version),
-                max_query_time_ns=_WAIT_S * SECOND,
+                report=IngressReport(version=table.config_version, first_probes=results),
+                max_query_time_ns=int(wait_s * SECOND),
             )
             try:
                 table = await client.call(api.NODE_WATCH_INGRESS, request, timeout_s=_WAIT_S + 5)
@@ -51,6 +57,15 @@ class SimProxy:
                 self._frontends = table.config.frontends
             if table.pools is not None:
                 self._pools = table.pools
+                self._first_probes = table.first_probes
+
+    def _probe(self, instance):
+        task = self._world.port_owners.get((instance.address, instance.port))
+        if self.is_behind_firewall:
+            return ProbeResult.UNREACHABLE
+        if task is None:
+            return ProbeResult.REFUSED
+        return ProbeResult.RESPONDED if task.responds else ProbeResult.TIMED_OUT
 
     def frontend(self, host, path):
         """The one that gets a request, or None."""

@@ -16,7 +16,7 @@ from daemon.cli.following.volume_users import await_users
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short
 from daemon.cli.views.volumes import STEPS, amount, lost
-from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.backup import SNAPSHOTS_LISTED, BackupRepository
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
@@ -29,6 +29,7 @@ from daemon.model.errors import (
     Unavailable,
 )
 from daemon.model.node import Node
+from daemon.model.stops import StopReason
 from daemon.model.volume import BACKUP, MOVE, READY, DynamicVolume, Step, VolumeOperation
 
 #: how long the servers may be unreachable, as during an election.
@@ -119,7 +120,7 @@ class DrainMoves:
                     f"return with `encamp volume move`, or `encamp node eligibility -enable {short(self._node_id)}`"
                 )
             )
-        moved = {alloc.id for alloc in after if alloc.desired_description == STOPPED_FOR_VOLUME}
+        moved = {alloc.id for alloc in after if alloc.stop_reason is StopReason.VOLUME}
         await_users(self._session, [alloc for alloc in before if alloc.id in moved])
 
     def _text(self, volume: DynamicVolume, began_ns: int, *, has_ended: bool) -> str:

@@ -9,10 +9,12 @@ from collections.abc import Sequence
 from daemon.api.allocs import ALLOC_LIST
 from daemon.cli.session import Session
 from daemon.cli.text import clean
-from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.completion import did_its_work
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError
+from daemon.model.older.conditions import latest_crash
+from daemon.model.stops import StopReason
 
 _WAIT_S = 30.0
 _POLL_S = 0.2
@@ -72,7 +74,7 @@ def _started_ns(alloc: Allocation) -> int:
 
 def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s: dict[str, float]) -> bool:
     """Whether the allocation runs again, or need not. Notes in `running_since_s` since when a replacement runs."""
-    is_unwanted = alloc.server_terminal and alloc.desired_description != STOPPED_FOR_VOLUME
+    is_unwanted = alloc.server_terminal and alloc.stop_reason is not StopReason.VOLUME
     if is_unwanted or did_its_work(alloc):
         return True
     if alloc.terminal or not alloc.all_run:
@@ -86,7 +88,7 @@ def _is_back(alloc: Allocation, earlier_starts: dict[str, int], running_since_s:
 
 
 def _failure(alloc: Allocation) -> str:
-    for task in alloc.task_states.values():
-        if task.is_crashing and task.cause is not None:
-            return task.cause.lines[0]
+    crash = latest_crash(alloc)
+    if crash is not None and not crash.restarted_at_ns:
+        return crash.message
     return "it has failed" if alloc.client_status == ClientStatus.FAILED else ""

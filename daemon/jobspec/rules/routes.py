@@ -17,7 +17,8 @@ _HOST = re.compile(rf"(?=.{{1,253}}\Z)(?:{_LABEL}\.)*(?=[a-z]){_LABEL}")
 #: these characters have no special meaning in a URL, or for Caddy.
 _PATH = re.compile(r"/|(?=.{1,256}\Z)(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~@:+=,-]+)+")
 _VARIABLE = re.compile(r"[A-Za-z0-9_~./-]{1,128}")
-_CLAIMS_MAX, _NETWORKS_MAX = 100, 256
+_STATUS = re.compile("[2-5]([0-9]{2}|xx)")
+_CLAIMS_MAX, _NETWORKS_MAX, _STATUSES_MAX = 100, 256, 50
 
 
 def check_job_routes(job: Job, report: Report) -> None:
@@ -137,6 +138,7 @@ def check_route(route: Route, report: Report) -> None:
     is_variable = "/" in route.tls and bool(_VARIABLE.fullmatch(route.tls))
     message = f'tls is "acme", "cluster", "none" or a variable\'s path with a slash, not {route.tls[:140]!r}'
     report.need(route.tls in TLS_MODES or is_variable, "tls", message)
+    _check_limits(route, report)
     one_of(report, "protocol", route.protocol, ("http", "h2c"))
     if route.basic_auth:
         message = "basic_auth must be the path of a variable, whose items are user names with their passwords"
@@ -165,6 +167,27 @@ def check_route(route: Route, report: Report) -> None:
         report.need(
             _is_network(each), "allow", f"{each[:60]!r} is not an address or a network such as 10.0.0.0/8"
         )
+
+
+def _check_limits(route: Route, report: Report) -> None:
+    message = "max_error_percent must be between 1 and 100"
+    report.need(1 <= route.max_error_percent <= 100, "max_error_percent", message)
+    message = f"error_statuses can have at most {_STATUSES_MAX} entries"
+    report.need(len(route.error_statuses) <= _STATUSES_MAX, "error_statuses", message)
+    for status in route.error_statuses[:_STATUSES_MAX]:
+        message = f"{status[:20]!r} is not a status such as 403, or a class such as 4xx"
+        report.need(bool(_STATUS.fullmatch(status)), "error_statuses", message)
+    for key, limit_ns in (
+        ("response_timeout", route.response_timeout_ns),
+        ("max_latency", route.max_latency_ns),
+    ):
+        report.need(limit_ns >= 0, key, f"{key} must not be negative")
+    report.need(
+        not (route.response_timeout_ns and route.protocol == "h2c"),
+        "response_timeout",
+        "Caddy cannot apply a response timeout to HTTP/2 without TLS",
+        "use max_latency, or the deadlines of gRPC",
+    )
 
 
 def _is_network(text: str) -> bool:

@@ -16,11 +16,15 @@ from typing import Any
 
 import msgspec
 
+from daemon.model.condition import Cause
+from daemon.model.condition import Phase as ConditionPhase
 from daemon.model.errors import InvariantBroken
+from daemon.model.older.stops import stop_reason_of
+from daemon.model.stops import StopReason, StopRecord
 from daemon.model.tasks import EventType, TaskEvent
-from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
+from daemon.node.runner.condition import next_condition
 from daemon.node.runner.effects import (
     AwaitPredecessor,
     CancelTimer,
@@ -31,14 +35,13 @@ from daemon.node.runner.effects import (
     Timer,
 )
 from daemon.node.runner.health import has_completed, healthy_since_ns, why_not
-from daemon.node.runner.records import After, AllocPhase, AllocRecord, Phase, Round, TaskRecord
+from daemon.node.runner.records import ENDING, After, AllocPhase, AllocRecord, Phase, Round, TaskRecord
 from daemon.node.runner.specs import SIDECARS, AllocSpec, Role
 from daemon.node.runner.task_core import TaskCore
 
 _SHUTDOWN = "The machine shuts down, or `encamp node leave` was run on it"
-_ENDING = frozenset(
-    {AllocPhase.DELAYING, AllocPhase.KILLING, AllocPhase.POSTSTOP, AllocPhase.CLEANING, AllocPhase.DONE}
-)
+_PAUSE = "It is paused for a backup, move or restore of its volume"
+_NO_RESPONSE = "it has not responded to a request from an ingress node; `encamp job why` says why"
 
 
 class AllocCore:
@@ -53,6 +56,8 @@ class AllocCore:
         self.healthy_timer_ns = 0
         #: the last word of the checks.
         self._checked = i.Checked(statuses={}, good_since_ns=0)
+        #: when this agent has heard that it has responded to an ingress node.
+        self._responded_at_ns = 0
         #: no task may start. It is not in the record, so that it ends with the agent.
         self.is_suspended = False
         #: the same for volume operations: the keys of their pauses.
@@ -65,7 +70,7 @@ class AllocCore:
     @property
     def ending(self) -> bool:
         """True when the allocation is stopping or has ended."""
-        return self.record.phase in _ENDING
+        return self.record.phase in ENDING
 
     @property
     def failed(self) -> bool:
@@ -89,8 +94,18 @@ class AllocCore:
         effects = self._take(input, now_ns)
         effects += self._advance(now_ns)
         self._judge_health(now_ns, effects)
+        self._state_condition(now_ns)
         self._copy_task_records()
         return effects
+
+    def _state_condition(self, now_ns: int) -> None:
+        condition = next_condition(self.spec, self.record, self.tasks.values(), self._checked.why_not, now_ns)
+        if condition is not self.record.condition:
+            self._set(condition=condition)
+
+    def _set_condition(self, **changes: Any) -> None:
+        if self.record.condition is not None:
+            self._set(condition=msgspec.structs.replace(self.record.condition, **changes))
 
     def _copy_task_records(self) -> None:
         tasks = {name: task.record for name, task in self.tasks.items()}
@@ -102,6 +117,8 @@ class AllocCore:
         has_new_run_limit = (
             spec.max_run_ns != self.spec.max_run_ns and self.record.phase == AllocPhase.RUNNING
         )
+        if self.spec.awaits_response and not spec.awaits_response:
+            self._responded_at_ns = now_ns
         self.spec = spec
         for task in spec.tasks:
             if task.name in self.tasks:
@@ -111,18 +128,21 @@ class AllocCore:
             effects.append(
                 self._max_run_timer(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN)
             )
-        if spec.deployment_id == self.record.deployment_id:
-            return effects
-        self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
-        self.healthy_timer_ns = 0
-        if self.record.phase == AllocPhase.RUNNING:
-            effects += self._set_deadlines(now_ns)
+        if spec.deployment_id != self.record.deployment_id:
+            self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
+            self.healthy_timer_ns = 0
+            if self.record.phase == AllocPhase.RUNNING:
+                effects += self._set_deadlines(now_ns)
         self._judge_health(now_ns, effects)
+        self._state_condition(now_ns)
         self._copy_task_records()
         return effects
 
     def _set(self, **changes: Any) -> None:
         self.record = msgspec.structs.replace(self.record, **changes)
+
+    def _fail(self, cause: Cause, description: str) -> None:
+        self._set(failed=True, failure_cause=cause, description=description)
 
     def _tasks_with(self, *roles: Role) -> list[TaskCore]:
         return [task for task in self.tasks.values() if task.spec.role in roles]
@@ -148,7 +168,7 @@ class AllocCore:
                 return self._set_deadlines(now_ns)
             case i.PrepareFailed():
                 if phase == AllocPhase.PREPARING:
-                    self._set(failed=True, description=input.message)
+                    self._fail(Cause.SETUP, input.message)
                     event = task_events.note(EventType.SETUP_FAILURE, now_ns, input.message)
                     self._begin_kill(event, why="", no_delay=True)
                 return []
@@ -164,8 +184,8 @@ class AllocCore:
                 return self._unpause(input, now_ns)
             case i.Checked():
                 self._checked = input
-                if input.statuses != self.record.checks:
-                    self._set(checks=input.statuses)
+                if (input.statuses, input.cause) != (self.record.checks, self.record.check_cause):
+                    self._set(checks=input.statuses, check_cause=input.cause)
                 return []
             case i.CheckFailed():
                 may_restart = phase == AllocPhase.RUNNING and self.record.restart is None
@@ -178,7 +198,7 @@ class AllocCore:
                 return []
             case i.RunTooLong():
                 if not self.ending:
-                    self._set(failed=True, description="It ran longer than max_run_duration allows")
+                    self._fail(Cause.TIME_LIMIT, "It ran longer than max_run_duration allows")
                     self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
                 return []
             case i.HealthyLongEnough():
@@ -217,13 +237,16 @@ class AllocCore:
             return []
         if input.is_batch and self.record.started:
             return self._cut_off(self._tasks_with(Role.MAIN), input, now_ns)
-        return self._restart(i.RestartTasks(reason=_SHUTDOWN, with_sidecars=True), now_ns)
+        restart = i.RestartTasks(reason=_SHUTDOWN, stop_reason=StopReason.SHUTDOWN, with_sidecars=True)
+        return self._restart(restart, now_ns)
 
     def _pause(self, input: i.Pause, now_ns: int) -> list[Effect]:
         self.pauses.add(input.key)
         if self.record.phase != AllocPhase.RUNNING:
             return []
-        restart = i.RestartTasks(reason=PAUSE_REASON, with_sidecars=True, all_tasks=input.starts_over)
+        restart = i.RestartTasks(
+            reason=_PAUSE, stop_reason=StopReason.VOLUME, with_sidecars=True, all_tasks=input.starts_over
+        )
         return self._restart(restart, now_ns) if tasks_to_restart(self.tasks.values(), restart) else []
 
     def _unpause(self, input: i.Unpause, now_ns: int) -> list[Effect]:
@@ -239,13 +262,17 @@ class AllocCore:
         if all(task.record.phase == Phase.DEAD or task.record.after == After.DEAD for task in tasks):
             return []
         if input.is_batch:
-            self._set(failed=True, description="The shutdown of its machine has cut it off")
+            self._fail(Cause.SHUTDOWN, "The shutdown of its machine has cut it off")
         return self._stop(i.Stop(reason=_SHUTDOWN, force=input.force), now_ns)
 
     def _for_task(self, input: i.ForTask, now_ns: int) -> list[Effect]:
         task = self.tasks.get(input.task)
         if task is None:
             raise InvariantBroken("no such task", task=input.task, alloc_id=self.spec.alloc_id)
+        if isinstance(input.input, i.Launched) and task.spec.role in (Role.PRESTART, Role.MAIN):
+            condition = self.record.condition
+            if condition is not None and not condition.started_at_ns:
+                self._set_condition(started_at_ns=now_ns)
         return task.step(input.input, now_ns)
 
     def _prepare(self) -> list[Effect]:
@@ -326,6 +353,7 @@ class AllocCore:
         """Start a restart, or add tasks to the one in progress."""
         in_progress = self.record.restart
         names = tasks_to_restart(self.tasks.values(), input)
+        self._record_stop(input.stop_reason, now_ns)
         if in_progress is not None:
             names = tuple(dict.fromkeys((*in_progress.tasks, *names)))  # without duplicates
             self._set(restart=msgspec.structs.replace(in_progress, tasks=names))
@@ -334,9 +362,22 @@ class AllocCore:
         delay_ns = self._restart_delay_ns(names) if is_whole else 0
         begins_at_ns = now_ns + delay_ns if delay_ns else 0
         self._set(
-            restart=Round(tasks=names, reason=input.reason, begins_at_ns=begins_at_ns, is_whole=is_whole)
+            restart=Round(
+                tasks=names,
+                reason=input.reason,
+                stop_reason=input.stop_reason,
+                begins_at_ns=begins_at_ns,
+                is_whole=is_whole,
+            )
         )
         return self._delay(now_ns, delay_ns, names) if delay_ns else []
+
+    def _record_stop(self, reason: StopReason, now_ns: int) -> None:
+        condition = self.record.condition
+        if condition is not None:
+            earlier_deadline_ns = condition.stop.until_ns if condition.stop is not None else 0
+            until_ns = condition.absence_deadline_ns(now_ns + self.spec.absence_limit_ns, earlier_deadline_ns)
+            self._set_condition(stop=StopRecord(reason=reason, until_ns=until_ns))
 
     def _restart_leaves_routes(self, input: i.RestartTasks) -> bool:
         """Whether the allocation withdraws its routes and its group's services for this restart."""
@@ -485,7 +526,7 @@ class AllocCore:
         if is_completion_healthy and has_completed(self.record, self.tasks.values()):
             if health.must_serve:
                 reason = "It has a port or a route, but has exited before it was healthy"
-                self._set(failed=True, description=reason)
+                self._fail(Cause.EARLY_EXIT, reason)
                 self._unhealthy(now_ns, reason)
             else:
                 self._set(healthy=True, healthy_at_ns=now_ns)
@@ -498,6 +539,10 @@ class AllocCore:
         if since_ns is not None:
             # `since_ns` is 0 for an allocation without tasks
             at_ns = (since_ns or self.record.begun_ns) + min_healthy_ns
+            if self.spec.deployment_id:
+                # each run of a crash loop may outlast min_healthy_time
+                crashes = (task.record.crash for task in self.tasks.values() if task.is_running)
+                at_ns = max([at_ns, *(crash.settled_at_ns for crash in crashes if crash is not None)])
         if at_ns == self.healthy_timer_ns:
             return
         self.healthy_timer_ns = at_ns
@@ -508,12 +553,20 @@ class AllocCore:
 
     def _healthy_since_ns(self) -> int | None:
         rules = self.spec.health
-        return healthy_since_ns(self.tasks.values(), rules, self._checked.good_since_ns) if rules else None
+        if rules is None or self.spec.awaits_response:
+            return None
+        since_ns = healthy_since_ns(self.tasks.values(), rules, self._checked.good_since_ns)
+        return None if since_ns is None else max(since_ns, self._responded_at_ns)
 
     def _miss_deadline(self, now_ns: int) -> None:
         if self._may_become_healthy and self.record.healthy is None and not self.pauses:
-            why = why_not(self.tasks.values(), self._checked.why_not)
-            self._unhealthy(now_ns, f"Not healthy within healthy_deadline: {why}")
+            problem = self._checked.why_not or (_NO_RESPONSE if self.spec.awaits_response else "")
+            reason = f"Not healthy within healthy_deadline: {why_not(self.tasks.values(), problem)}"
+            self._unhealthy(now_ns, reason)
+            self._set_condition(message=reason)
+            condition = self.record.condition
+            if condition is not None and condition.phase is ConditionPhase.STARTING:
+                self._set_condition(phase=ConditionPhase.FAILING, since_ns=now_ns)
 
     def _unhealthy(self, now_ns: int, reason: str) -> None:
         self._set(healthy=False, healthy_at_ns=now_ns)
@@ -557,11 +610,12 @@ def tasks_to_restart(tasks: Iterable[TaskCore], wanted: i.RestartTasks) -> tuple
 def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[list[Effect], bool]:
     """Stop the next tasks of a restart. Returns the effects, and whether all of the tasks have stopped."""
     effects: list[Effect] = []
+    is_pause = (round.stop_reason or stop_reason_of(round.reason)) is StopReason.VOLUME
     for stage in stop_stages(task for task in tasks if task.spec.name in round.tasks):
         for task in stage:
             is_taken_down = task.record.phase == Phase.WAITING or task.record.after == After.AGAIN
             if not is_taken_down:
-                effects += task.step(i.TakeDown(reason=round.reason), now_ns)
+                effects += task.step(i.TakeDown(reason=round.reason, is_pause=is_pause), now_ns)
         if any(task.record.phase != Phase.WAITING for task in stage):
             return effects, False
     return effects, True

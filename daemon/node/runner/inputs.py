@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import msgspec
 
+from daemon.model.condition import Cause
+from daemon.model.stops import StopReason
 from daemon.model.tasks import EventType, TaskEvent
 from plugins.driver import ExitResult, TaskHandle
 
@@ -134,6 +136,8 @@ class TakeDown(Input, frozen=True, kw_only=True):
     restart of the restart policy."""
 
     reason: str
+    #: a volume operation stops it.
+    is_pause: bool = False
 
 
 class Fail(Input, frozen=True, kw_only=True):
@@ -143,9 +147,11 @@ class Fail(Input, frozen=True, kw_only=True):
 
 
 class Note(Input, frozen=True, kw_only=True):
-    """Add an event to the task's list, without any other change."""
+    """Add an event to the task's list."""
 
     event: TaskEvent
+    #: the event says that its launch waits for a variable, a service or a secret.
+    lacks_input: bool = False
 
 
 TaskInput = (
@@ -216,6 +222,7 @@ class RestartTasks(Input, frozen=True, kw_only=True):
     """A user requests a restart in place: of one task, of all running tasks except sidecars (""), or of all tasks."""
 
     reason: str
+    stop_reason: StopReason = StopReason.RESTART
     task: str = ""
     all_tasks: bool = False
     #: running sidecars restart too, but tasks that have ended do not.
@@ -257,6 +264,8 @@ class Checked(Input, frozen=True, kw_only=True):
     #: since when all checks are good; 0: they are not, and `why_not` says why.
     good_since_ns: int
     why_not: str = ""
+    #: how they keep the instance from being ready.
+    cause: Cause = Cause.NONE
     #: the checks of the group and of its main tasks are good.
     main_passes: bool = False
     #: the checks that have only timed out. A change of these must reach the servers too.

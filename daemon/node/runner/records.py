@@ -10,6 +10,8 @@ from __future__ import annotations
 from enum import StrEnum
 
 from daemon.model.base import Wire
+from daemon.model.condition import Cause, Condition, Crash
+from daemon.model.stops import StopReason
 from daemon.model.tasks import TaskEvent, TaskState
 from plugins.driver import TaskHandle
 
@@ -87,6 +89,10 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     stderr_start: tuple[int, int] | None = None
     #: how many processes of the attempt are reported as killed for lack of memory.
     oom_kills: int = 0
+    #: the latest one.
+    crash: Crash | None = None
+    #: its launch waits for a variable, a service or a secret.
+    lacks_input: bool = False
 
 
 class Round(Wire, frozen=True, kw_only=True):
@@ -94,6 +100,8 @@ class Round(Wire, frozen=True, kw_only=True):
 
     tasks: tuple[str, ...]
     reason: str
+    #: None: in the record of an older version.
+    stop_reason: StopReason | None = None
     #: when the group's shutdown delay ends; 0: it is over.
     begins_at_ns: int = 0
     #: the whole allocation restarts, or a task that serves its routes, so its group's services are gone meanwhile.
@@ -118,6 +126,11 @@ class AllocPhase(StrEnum):
     DONE = "done"
 
 
+ENDING = frozenset(
+    {AllocPhase.DELAYING, AllocPhase.KILLING, AllocPhase.POSTSTOP, AllocPhase.CLEANING, AllocPhase.DONE}
+)
+
+
 class AllocRecord(Wire, frozen=True, kw_only=True):
     """One allocation with its tasks."""
 
@@ -127,6 +140,7 @@ class AllocRecord(Wire, frozen=True, kw_only=True):
     tasks: dict[str, TaskRecord] = {}
     #: failed for a reason that is not a task's: e.g. its directories could not be created, or it ran too long.
     failed: bool = False
+    failure_cause: Cause = Cause.NONE
     description: str = ""
     healthy: bool | None = None
     healthy_at_ns: int = 0
@@ -147,6 +161,9 @@ class AllocRecord(Wire, frozen=True, kw_only=True):
     done_at_ns: int = 0
     #: the status of each check by its id.
     checks: dict[str, str] = {}
+    #: how they keep the instance from being ready; None: they have not said it.
+    check_cause: Cause | None = None
+    condition: Condition | None = None
 
     @property
     def told_ns(self) -> int:

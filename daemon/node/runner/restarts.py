@@ -31,6 +31,8 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
     delay_ns: int = 0
     failed: bool = False
+    #: the task has to wait for the next interval.
+    is_throttled: bool = False
     window: Window
 
 
@@ -64,7 +66,7 @@ def decide(
         )
         # the next end comes after this interval and so starts a new one
         delay_ns = left_ns + int(policy.delay_ns * stretched)
-        return Verdict(restart=True, reason=reason, delay_ns=delay_ns, window=window)
+        return Verdict(restart=True, reason=reason, delay_ns=delay_ns, is_throttled=True, window=window)
     if policy.attempts == 0:
         return Verdict(restart=False, reason=NONE_ALLOWED, failed=True, window=window)
     reason = (

@@ -11,6 +11,7 @@ from enum import StrEnum
 
 import msgspec
 
+from daemon.model.absence import absence_limit_ns
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
@@ -97,6 +98,11 @@ class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
     shares_routes: bool = False
     #: 0: no limit; otherwise counted from the moment when the node received the allocation.
     max_run_ns: int = 0
+    has_checks: bool = False
+    #: it is not ready before it has responded to an ingress node.
+    awaits_response: bool = False
+    #: how long a restart on purpose may keep it away.
+    absence_limit_ns: int = 0
     #: None: health is not judged.
     health: HealthSpec | None = None
 
@@ -219,5 +225,8 @@ def alloc_spec(
         drains_requests=drains_requests,
         shares_routes=bool(group.routed) and (group.count > 1 or job.type is JobType.SYSTEM),
         max_run_ns=group.max_run_duration_ns,
+        has_checks=group.has_checks,
+        awaits_response=alloc.awaits_probe and group.needs_first_response,
+        absence_limit_ns=absence_limit_ns(group),
         health=health,
     )

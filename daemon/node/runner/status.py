@@ -68,6 +68,8 @@ def client_update(core: AllocCore, alloc: Allocation) -> Allocation:
         client_status=status,
         client_description=description(core, status),
         task_states={name: task.record.state for name, task in core.tasks.items()},
+        condition=record.condition,
+        predecessor_stop=None,
         deployment_status=health,
         metrics=None,
         reschedule_tracker=None,

@@ -17,10 +17,10 @@ from typing import Any
 
 import msgspec
 
+from daemon.model.condition import Crash
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvariantBroken
 from daemon.model.tasks import EventType, TaskEvent
-from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
@@ -99,6 +99,7 @@ class TaskCore:
         """
         if isinstance(input, i.Note):
             self._add_event(input.event)
+            self._set(lacks_input=input.lacks_input and self.record.phase == Phase.STARTING)
             return []
         attempt = getattr(input, "attempt", None)
         if attempt is not None and attempt != self.record.attempt:
@@ -163,7 +164,7 @@ class TaskCore:
             name = state.state  # keep the reported state: the task will not start again, but is not dead yet
         if name != state.state:
             state = msgspec.structs.replace(state, state=name)
-        self._set(phase=phase, state=state, **changes)
+        self._set(phase=phase, state=state, lacks_input=False, **changes)
 
     def _add_event(self, event: TaskEvent) -> None:
         state = self.record.state
@@ -256,6 +257,9 @@ class TaskCore:
             self._set(paused=None)
         self._add_event(task_events.started(now_ns))
         self._set_state(started_at_ns=now_ns)
+        crash = self.record.crash
+        if crash is not None and not crash.restarted_at_ns:
+            self._set(crash=msgspec.structs.replace(crash, restarted_at_ns=now_ns))
         return self._begin_stop(now_ns) if aborting else []
 
     def _launch_failed(self, input: i.LaunchFailed, now_ns: int) -> list[Effect]:
@@ -362,8 +366,24 @@ class TaskCore:
         is_replacement_blocked = self.spec.is_rescheduled and input.is_cut_off
         if verdict.failed and recoverable and is_replacement_blocked:
             verdict = in_place_of_a_replacement(self.spec.policy, self.record.window)
+        if verdict.restart or verdict.failed:
+            self._record_crash(input, verdict)
         self._apply_verdict(verdict, now_ns)
         return effects
+
+    def _record_crash(self, input: i.Exited | i.LaunchFailed, verdict: Verdict) -> None:
+        result = input.result if isinstance(input, i.Exited) else ExitResult()
+        explanation = self.record.state.cause
+        is_repeated = self.record.crash is not None
+        crash = Crash(
+            task=self.spec.name,
+            message=explanation.lines[0] if explanation is not None else "",
+            exit_code=result.exit_code,
+            signal=result.signal,
+            is_repeated=is_repeated,
+            is_out_of_restarts=verdict.is_throttled or (verdict.failed and is_repeated),
+        )
+        self._set(crash=crash)
 
     def _apply_verdict(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:
@@ -425,6 +445,8 @@ class TaskCore:
         self._set(killed=True, kill_why=before.kill_why or input.why)
         if input.fails:
             self._set_state(failed=True)
+            if input.reason is not None:
+                self._set(crash=Crash(task=self.spec.name, message=input.reason.lines[0]))
         match before.phase:
             case Phase.WAITING:
                 self._dead(now_ns)
@@ -471,7 +493,7 @@ class TaskCore:
             return []
         self._add_event(task_events.restart_requested(now_ns, input.reason))
         self._set(after=After.AGAIN)
-        if input.reason == PAUSE_REASON and self.record.handle is not None:
+        if input.is_pause and self.record.handle is not None:
             self._set(paused=self.record.handle)
         match phase:
             case Phase.DEAD:

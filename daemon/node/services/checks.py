@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.model.condition import Cause
 from daemon.model.service import Check, CheckRestart, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
 from daemon.node.services.probes import Result
@@ -161,6 +162,13 @@ class Checks:
         """Since when all of these checks are good enough for a deployment; 0: they are not."""
         times = [self._states[each.id].good_since_ns if each.id in self._states else 0 for each in wanted]
         return max(times, default=0) if all(times) else 0
+
+    def cause(self, check: ServiceCheck) -> Cause:
+        """How one check, by its own settings, keeps its instance from being ready."""
+        status = self._states[check.id].status if check.id in self._states else Health.PENDING
+        if status == Health.UNCHECKED or _is_good(check.check, status):
+            return Cause.NONE
+        return Cause.OPTIONAL_CHECK if check.check.may_fail and status == Health.FAILING else Cause.CHECK
 
     def why_not(self) -> str:
         """Describes the first check that is not good; "" if all are."""

@@ -52,6 +52,7 @@ class Registration(NamedTuple):
     #: the rule that it breaks after expansion, and whether it is left unregistered for that.
     fault: str = ""
     is_withheld: bool = False
+    has_routes: bool = False
 
 
 def registrations_of(
@@ -176,7 +177,7 @@ def _registration(
     checks = _checks(placed, task, service, instance, names, node)
     fault = fault_of(placed, task, service, names)
     is_withheld = bool(fault) and (placed.job.restricted or not _HARMLESS.fullmatch(name))
-    return Registration(instance, checks, of_task, fault, is_withheld)
+    return Registration(instance, checks, of_task, fault, is_withheld, has_routes=bool(service.routes))
 
 
 def _checks(

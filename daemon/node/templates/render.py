@@ -24,7 +24,6 @@ from daemon.model.consul import LocalAgent
 from daemon.model.credentials import Secret
 from daemon.model.errors import EncampError
 from daemon.model.service import ServiceInstance
-from daemon.model.tasks import MISSING_INPUT
 from daemon.model.template import Template
 from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
@@ -239,7 +238,7 @@ class Renderer:
                 seen, timeout_s=REPORT_AFTER_S if missing != reported else None
             ):
                 reported = missing
-                self._context.note(_missing_message(reported))
+                self._context.note_missing_input(_missing_message(reported))
                 await self.changed.wait_past(seen)
 
     async def _converge(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, _Outcome[T]]:
@@ -270,10 +269,10 @@ class Renderer:
             if not await self.changed.wait_past(seen, timeout_s=wait_s):
                 wait_s = None
                 is_vault = not unknown and inputs.vault is not None and inputs.vault.is_real
-                message = f"{MISSING_INPUT}a response from Vault" if is_vault else _missing_message(())
+                message = "Missing: a response from Vault" if is_vault else _missing_message(())
                 if inputs.patience_s is not None:
                     raise NoData(message)
-                self._context.note(message)
+                self._context.note_missing_input(message)
         return {}
 
     def _ask_vault(
@@ -400,7 +399,7 @@ def _missing_message(names: Collection[str]) -> str:
     """The message that names up to three missing dependencies."""
     shown = list(names)[:3]
     more = f", and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
-    return MISSING_INPUT + (", ".join(shown) + more if shown else "a response from the servers")
+    return "Missing: " + (", ".join(shown) + more if shown else "a response from the servers")
 
 
 # Pins the services of a task's own allocation in the data of templates that restart the task.

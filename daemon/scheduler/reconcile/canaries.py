@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.scheduler.reconcile.decision import CANARY_MOVED, NOT_PROMOTED, Stop
+from daemon.model.stops import StopReason
+from daemon.scheduler.reconcile.decision import Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts
 
@@ -24,9 +25,9 @@ def stop_stale(at: GroupFacts) -> None:
             if not _marked(alloc) or alloc.server_terminal:
                 continue
             if deployment.failed or not deployment.is_canary(alloc):
-                decision.stops.append(Stop(alloc, NOT_PROMOTED))
+                decision.stops.append(Stop(alloc, StopReason.CANARY_NOT_PROMOTED))
             elif pool is sets.migrate:
-                decision.stops.append(Stop(alloc, CANARY_MOVED))
+                decision.stops.append(Stop(alloc, StopReason.CANARY_DRAINED))
             else:
                 continue
             pool.remove(alloc)

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import msgspec
 
-from daemon.model.alloc import NODE_LOST as NODE_LOST
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
+from daemon.model.stops import StopReason
 
 
 class Stop(msgspec.Struct, frozen=True):
     """An allocation that ends in any case."""
 
     alloc: Allocation
-    description: str
+    reason: StopReason
     client_status: ClientStatus | None = None
     next_allocation: str = ""
 
@@ -27,7 +27,8 @@ class Replace(msgspec.Struct, frozen=True):
     previous: Allocation
     tied: bool
     reschedule: bool = False
-    description: str = ""
+    #: why the predecessor stops, if it is tied.
+    reason: StopReason | None = None
     canary: bool = False
     #: see `Allocation.overlaps`.
     overlaps: str = ""
@@ -114,21 +115,3 @@ class GroupDecision(msgspec.Struct):
     def placements(self) -> int:
         """How many allocations must be placed."""
         return len(self.destructive) + len(self.replacements) + len(self.fresh) + len(self.canaries)
-
-
-# The texts in a plan that say why an allocation stops or is replaced.
-
-STOPPED = "the job is stopped"
-NOT_NEEDED = "it exceeds the group's count"
-GROUP_GONE = "the group is not part of the job any more"
-MIGRATING = "it is being moved to another node"
-REBALANCED = "a rebalance has moved it to another node"
-RESCHEDULED = "it failed and is replaced by its reschedule policy"
-UPDATED = "it is replaced because of an update of the job"
-REPAIRED = "it is failing, and must work before the surplus allocations can stop"
-TAKEN_OVER = "a promoted canary has replaced it"
-NOT_PROMOTED = "it is a canary of a deployment that has ended without promotion"
-CANARY_MOVED = "it is a canary on a draining node; a new canary replaces it"
-ASKED = "a stop was requested"
-#: only for system jobs.
-NOT_TARGETED = "the job does not target this node any more"

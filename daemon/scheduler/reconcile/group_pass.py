@@ -17,21 +17,11 @@ from daemon.model.alloc import Allocation
 from daemon.model.disruption import Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
+from daemon.model.stops import StopReason
 from daemon.scheduler.reconcile import canaries, overlap
 from daemon.scheduler.reconcile.away import set_apart
 from daemon.scheduler.reconcile.classify import Sets, classify, stuck_on_lost_nodes
-from daemon.scheduler.reconcile.decision import (
-    ASKED,
-    MIGRATING,
-    NODE_LOST,
-    REBALANCED,
-    REPAIRED,
-    RESCHEDULED,
-    UPDATED,
-    GroupDecision,
-    Replace,
-    Stop,
-)
+from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
@@ -75,7 +65,7 @@ class GroupPass(GroupFacts):
     def _compared(self) -> None:
         job, group, deployment, decision = self.job, self.group, self.deployment, self.decision
         stuck = stuck_on_lost_nodes(self.allocs, job.nodes)
-        decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
+        decision.stops.extend(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         if job.batch:
             self.allocs = [alloc for alloc in self.allocs if not (alloc.terminal and job.outdated(alloc))]
         elif group.once:
@@ -93,7 +83,7 @@ class GroupPass(GroupFacts):
         self._settle()
         canaries.stop_stale(self)
         away = set_apart(self)
-        decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in sets.lost)
+        decision.stops.extend(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST) for alloc in sets.lost)
         sets.lost = canaries.forget_marked([*sets.lost, *away.unreplaced])
         renewing = self._may_renew()
         ended = self.ended = job.failures.split(group, deployment, sets.untainted, renewing=renewing)
@@ -175,7 +165,7 @@ class GroupPass(GroupFacts):
             return True
         if self._returns_unchanged(old):
             return True
-        is_ordered = request.description == UPDATED or old.desired_transition.by_user
+        is_ordered = request.reason is StopReason.UPDATE or old.desired_transition.by_user
         return not is_ordered and self.handover.lacking(old) > 0
 
     def _base(self) -> Job | None:
@@ -229,13 +219,13 @@ class GroupPass(GroupFacts):
             is_rescheduled = self.job.batch and alloc.desired_transition.reschedule
             decision.migrated += 1
             if alloc.desired_transition.migrate_disable_placement:
-                decision.stops.append(Stop(alloc, MIGRATING))
+                decision.stops.append(Stop(alloc, StopReason.MIGRATION))
             elif is_rescheduled and (alloc.desired_transition.by_user or not must_leave):
                 decision.replacements.append(
-                    Replace(alloc.index, alloc, tied=True, reschedule=True, description=ASKED)
+                    Replace(alloc.index, alloc, tied=True, reschedule=True, reason=StopReason.REQUEST)
                 )
             elif must_leave:
-                decision.stops.append(Stop(alloc, MIGRATING))
+                decision.stops.append(Stop(alloc, StopReason.MIGRATION))
                 decision.replacements.append(
                     Replace(alloc.index, alloc, tied=False, reschedule=is_rescheduled)
                 )
@@ -263,7 +253,7 @@ class GroupPass(GroupFacts):
                 alloc.index,
                 alloc,
                 tied=True,
-                description=REBALANCED,
+                reason=StopReason.REBALANCE,
                 to_node=alloc.desired_transition.to_node,
             )
             for alloc in self.pacing.moves(marked)
@@ -286,7 +276,7 @@ class GroupPass(GroupFacts):
                 decision.replacements.append(_rescheduled(alloc, names.claim(alloc.index)))
         for alloc in _first(ended.renew, vacant):
             decision.replacements.append(
-                Replace(names.claim(alloc.index), alloc, tied=True, description=UPDATED)
+                Replace(names.claim(alloc.index), alloc, tied=True, reason=StopReason.UPDATE)
             )
             vacant -= 1
         for alloc in _first(ended.repair, vacant):
@@ -295,7 +285,7 @@ class GroupPass(GroupFacts):
                     names.claim(alloc.index),
                     alloc,
                     tied=True,
-                    description=REPAIRED,
+                    reason=StopReason.REPAIR,
                     version=self._stable_version(),
                 )
             )
@@ -375,7 +365,7 @@ class GroupPass(GroupFacts):
         staying = self.handover.staying(self, [*destructive, *decision.in_place])
         candidates = [alloc for alloc in destructive if alloc.id not in staying]
         updates = [
-            Replace(each.index, each, tied=True, description=UPDATED)
+            Replace(each.index, each, tied=True, reason=StopReason.UPDATE)
             for each in self.pacing.updates(candidates, budget)
         ]
         unused = budget - len(updates)
@@ -394,11 +384,11 @@ def _first(allocs: list[Allocation], many: int) -> list[Allocation]:
 
 def _migrated(alloc: Allocation) -> Replace:
     """A move that is not urgent: the allocation stops when there is room for its replacement."""
-    return Replace(alloc.index, alloc, tied=True, description=MIGRATING)
+    return Replace(alloc.index, alloc, tied=True, reason=StopReason.MIGRATION)
 
 
 def _rescheduled(alloc: Allocation, index: int, *, canary: bool = False) -> Replace:
-    return Replace(index, alloc, tied=True, reschedule=True, description=RESCHEDULED, canary=canary)
+    return Replace(index, alloc, tied=True, reschedule=True, reason=StopReason.RESCHEDULE, canary=canary)
 
 
 class NameIndex:

@@ -13,10 +13,9 @@ from daemon.model.alloc import Allocation
 from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import START_FIRST
-from daemon.scheduler.reconcile.decision import MIGRATING, REBALANCED, UPDATED, Replace, Stop
+from daemon.model.stops import StopReason
+from daemon.scheduler.reconcile.decision import Replace, Stop
 from daemon.scheduler.reconcile.facts import GroupFacts
-
-GIVEN_UP = "the allocation that it was to replace keeps running"
 
 
 def resolve(at: GroupFacts, allocs: list[Allocation]) -> tuple[list[Allocation], dict[str, Allocation]]:
@@ -31,13 +30,19 @@ def resolve(at: GroupFacts, allocs: list[Allocation]) -> tuple[list[Allocation],
             continue
         must_stop = _must_stop(at, old)
         if not must_stop and _is_given_up(at, old, new):
-            at.decision.stops.append(Stop(new, GIVEN_UP))
+            at.decision.stops.append(Stop(new, StopReason.OVERLAP_GIVEN_UP))
             hidden.add(new.id)
             continue
         hidden.add(old.id)
         if must_stop or _has_taken_over(at, old, new) or new.client_status == ClientStatus.COMPLETE:
             asked = old.desired_transition
-            why = MIGRATING if asked.migrate else REBALANCED if asked.to_node else UPDATED
+            why = (
+                StopReason.MIGRATION
+                if asked.migrate
+                else StopReason.REBALANCE
+                if asked.to_node
+                else StopReason.UPDATE
+            )
             at.decision.stops.append(Stop(old, why, next_allocation=new.id))
         else:
             waiting[new.id] = old
@@ -85,7 +90,7 @@ def start_first(at: GroupFacts, waiting: dict[str, Allocation]) -> None:
     for stop in list(decision.stops):
         old = waiting.get(stop.alloc.id)
         if old is not None and at.pacing.may_retire(old):
-            decision.stops.append(Stop(old, stop.description))
+            decision.stops.append(Stop(old, stop.reason))
     for requests in (decision.destructive, decision.spare, decision.replacements):
         requests[:] = [_ordered(at, each, waiting) for each in requests]
 
@@ -94,7 +99,7 @@ def _ordered(at: GroupFacts, request: Replace, waiting: dict[str, Allocation]) -
     old = request.previous
     if old.id in waiting:
         return replace(request, overlaps=old.overlaps)
-    rules = at.group.update if request.description == UPDATED else at.group.migrate
+    rules = at.group.update if request.reason is StopReason.UPDATE else at.group.migrate
     if rules is None or rules.order != START_FIRST or not request.tied:
         return request
     # one that is unhealthy in a retried deployment serves nobody

@@ -15,15 +15,9 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
+from daemon.model.stops import StopReason
 from daemon.scheduler.reconcile.classify import node_lost
-from daemon.scheduler.reconcile.decision import (
-    GROUP_GONE,
-    NODE_LOST,
-    NOT_NEEDED,
-    STOPPED,
-    GroupDecision,
-    Stop,
-)
+from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
@@ -82,9 +76,9 @@ def stop_all(
     """Stop all of a group: the job is stopped or gone, the count is 0, or the job no longer has the group."""
     decision = GroupDecision(name)
     if job is None or job.stop:
-        why = STOPPED
+        why = StopReason.JOB_STOPPED
     else:
-        why = NOT_NEEDED if job.group(name) else GROUP_GONE
+        why = StopReason.SURPLUS if job.group(name) else StopReason.GROUP_REMOVED
     for alloc in allocs:
         if alloc.client_terminal:
             # otherwise the next start would wait for its reschedule delay, or find no attempts left
@@ -92,7 +86,7 @@ def stop_all(
                 decision.stops.append(Stop(alloc, why))
             continue
         if node_lost(nodes.get(alloc.node_id)):
-            decision.stops.append(Stop(alloc, NODE_LOST, ClientStatus.LOST))
+            decision.stops.append(Stop(alloc, StopReason.NODE_LOST, ClientStatus.LOST))
         elif not alloc.server_terminal:
             decision.stops.append(Stop(alloc, why))
     return decision

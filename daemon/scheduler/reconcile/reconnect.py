@@ -15,11 +15,7 @@ from dataclasses import dataclass, field
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
-
-GIVEN_UP = "it reconnected, and its replacement was kept"
-OUTDATED = "it reconnected after its job had changed, or after it was marked for migration"
-NOT_NEEDED_NOW = "the allocation that it replaced has reconnected"
-FAILED_AWAY = "it had failed when its node reconnected"
+from daemon.model.stops import StopReason
 
 
 @dataclass
@@ -27,7 +23,7 @@ class Settled:
     """Which originals stay, and what stops: (allocation, reason)."""
 
     kept: list[Allocation] = field(default_factory=list)
-    stops: list[tuple[Allocation, str]] = field(default_factory=list)
+    stops: list[tuple[Allocation, StopReason]] = field(default_factory=list)
 
 
 def settle(
@@ -53,21 +49,21 @@ def settle(
                 winner = rival
         if winner is original:
             settled.kept.append(original)
-            settled.stops.extend((rival, NOT_NEEDED_NOW) for rival in rivals)
+            settled.stops.extend((rival, StopReason.ORIGINAL_RECONNECTED) for rival in rivals)
         else:
-            settled.stops.append((original, GIVEN_UP))
+            settled.stops.append((original, StopReason.REPLACEMENT_KEPT))
     return settled
 
 
-def _unfit(original: Allocation, job: Job, *, batch: bool) -> str:
-    """Why it cannot stay, whatever its replacement is; empty if it can."""
+def _unfit(original: Allocation, job: Job, *, batch: bool) -> StopReason | None:
+    """Why it cannot stay, whatever its replacement is; None if it can."""
     if original.client_status == ClientStatus.FAILED:
-        return FAILED_AWAY
+        return StopReason.RECONNECTED_FAILED
     if original.client_terminal and not batch:
-        return GIVEN_UP
+        return StopReason.REPLACEMENT_KEPT
     if original.job_version != job.version or original.desired_transition.migrate:
-        return OUTDATED
-    return ""
+        return StopReason.RECONNECTED_OUTDATED
+    return None
 
 
 def _replacements(original: Allocation, by_id: dict[str, Allocation]) -> list[Allocation]:

@@ -13,7 +13,8 @@ from collections.abc import Iterable
 from daemon.model.alloc import Allocation
 from daemon.model.disruption import Availability, Disruption
 from daemon.model.enums import ClientStatus
-from daemon.scheduler.reconcile.decision import NOT_NEEDED, TAKEN_OVER, Stop
+from daemon.model.stops import StopReason
+from daemon.scheduler.reconcile.decision import Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts
 from daemon.scheduler.reconcile.failures import Ended
@@ -34,7 +35,7 @@ def stop_surplus(at: GroupFacts, ended: Ended) -> None:
         retiring += _take_outdated_duplicates((sets.untainted, sets.migrate))
     for alloc in retiring:
         if at.pacing.may_retire(alloc):
-            at.decision.stops.append(Stop(alloc, TAKEN_OVER))
+            at.decision.stops.append(Stop(alloc, StopReason.CANARY_PROMOTED))
     pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
     unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
     excess = sum(map(len, pools)) - unknown - count
@@ -44,7 +45,9 @@ def stop_surplus(at: GroupFacts, ended: Ended) -> None:
         _stop_unless_needed(at, surplus)
         _repair_remaining(at, ended)
     else:
-        at.decision.stops.extend(Stop(alloc, NOT_NEEDED) for alloc in take_surplus(pools, excess, count))
+        at.decision.stops.extend(
+            Stop(alloc, StopReason.SURPLUS) for alloc in take_surplus(pools, excess, count)
+        )
     at.pacing.forget_stopped()
 
 
@@ -89,7 +92,7 @@ def _stop_unless_needed(at: GroupFacts, surplus: list[Allocation]) -> None:
     kept = {alloc.id for alloc in serving[:lacking]}
     if kept:
         at.pacing.hold(Disruption.SCALE_DOWN)
-    at.decision.stops.extend(Stop(alloc, NOT_NEEDED) for alloc in surplus if alloc.id not in kept)
+    at.decision.stops.extend(Stop(alloc, StopReason.SURPLUS) for alloc in surplus if alloc.id not in kept)
     at.pacing.forget_stopped()
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.api import catalog as api
-from daemon.health.canaries import failing_canaries
+from daemon.health.regressions import failing_canaries
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput

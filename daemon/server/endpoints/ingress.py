@@ -176,8 +176,8 @@ class IngressEndpoints:
         context = self._context
         wait_s = min(_WAIT_MAX_S, request.max_query_time_ns / NS_PER_S)
         until_s = context.clock.mono_s() + wait_s
-        authenticate(context.state, request.node_id, request.secret_id)
-        self._leader().routes.heard(request.node_id, request.report, wait_s)
+        node = authenticate(context.state, request.node_id, request.secret_id)
+        self._leader().routes.heard(node, request.report, wait_s)
         while True:
             routes = self._leader().routes
             if not routes.pools_version:
@@ -193,6 +193,7 @@ class IngressEndpoints:
             await routes.changed.wait_past(routes.changed.value, left_s)
         config = routes.config if is_approved else IngressConfig()
         pools = routes.pools if is_approved else {}
+        sends_probes = is_approved and has_new_pools
         return api.IngressWatchResponse(
             index=context.state.index,
             config_version=config_version,
@@ -200,4 +201,6 @@ class IngressEndpoints:
             config=config if has_new_config else None,
             pools=pools if has_new_pools else None,
             suspected=routes.suspected if is_approved else (),
+            checks=routes.checks if sends_probes else {},
+            first_probes=routes.first_probes if sends_probes else (),
         )

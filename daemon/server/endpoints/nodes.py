@@ -20,6 +20,7 @@ from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.resources import usage_of
 from daemon.model.service import SUSPECTS_SINCE, ServiceInstance
+from daemon.model.stops import RECORDS_SINCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -300,6 +301,8 @@ class NodeEndpoints:
         for reported, alloc in zip(request.updates, stored, strict=True):
             if alloc is None or alloc.node_id != node.id:
                 continue
+            if state.feature_level < RECORDS_SINCE:
+                reported = msgspec.structs.replace(reported, condition=None)
             if is_unchanged(state, alloc, reported, services.get(alloc.id)):
                 continue
             update = with_cluster_times(reported, request.sent_at_ns, self._context.clock, state.calendar)
@@ -362,6 +365,7 @@ def _client_update(update: Allocation, services: tuple[ServiceInstance, ...] | N
         client_status=update.client_status,
         client_description=update.client_description,
         task_states=pack_states(update.task_states),
+        condition=update.condition,
         health=update.deployment_status,
         deployment_id=update.deployment_id,
         network_status=update.network_status,

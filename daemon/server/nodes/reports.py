@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
+from daemon.model.condition import Condition
 from daemon.model.enums import ClientStatus
 from daemon.model.service import ServiceInstance
 from daemon.model.tasks import TaskState
@@ -47,7 +48,25 @@ def _moved(update: Allocation, convert: Callable[[int], int]) -> Allocation:
     if health is not None:
         health = replace(health, timestamp_ns=_moment(health.timestamp_ns, convert))
     states = {name: _state(state, convert) for name, state in update.task_states.items()}
-    return replace(update, deployment_status=health, task_states=states)
+    condition = _condition(update.condition, convert) if update.condition is not None else None
+    return replace(update, deployment_status=health, task_states=states, condition=condition)
+
+
+def _condition(condition: Condition, convert: Callable[[int], int]) -> Condition:
+    crash = condition.crash
+    if crash is not None:
+        crash = replace(crash, restarted_at_ns=_moment(crash.restarted_at_ns, convert))
+    stop = condition.stop
+    if stop is not None:
+        stop = replace(stop, until_ns=_moment(stop.until_ns, convert))
+    return replace(
+        condition,
+        since_ns=_moment(condition.since_ns, convert),
+        started_at_ns=_moment(condition.started_at_ns, convert),
+        running_since_ns=_moment(condition.running_since_ns, convert),
+        crash=crash,
+        stop=stop,
+    )
 
 
 def _state(state: TaskState, convert: Callable[[int], int]) -> TaskState:
@@ -83,6 +102,8 @@ def is_unchanged(
         return False
     if update.client_status in (ClientStatus.COMPLETE, ClientStatus.FAILED):
         return True  # with the end, a node has reported everything
+    if stored.condition != update.condition:
+        return False
     told, known = update.deployment_status, stored.deployment_status
     if stored.away_since_ns or (told is not None and (known is None or told.healthy != known.healthy)):
         return False

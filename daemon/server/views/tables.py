@@ -151,7 +151,7 @@ def _count(summary: JobSummary) -> int:
 def alloc_row(alloc: Allocation, state: State, now_ns: int) -> Row:
     """The cells of an allocation. One that has ended reserves nothing."""
     reserved = Usage() if alloc.client_terminal else usage_of(alloc.allocated_resources)
-    restarts = any(now_ns < task.restarting_until_ns for task in alloc.task_states.values())
+    restarts = state.is_restarting(alloc, now_ns)
     status = (
         "restarting"
         if restarts and alloc.client_status == ClientStatus.RUNNING

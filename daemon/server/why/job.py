@@ -19,6 +19,7 @@ from daemon.health.batch import overdue_launch
 from daemon.health.deadlines import Deadlines
 from daemon.health.job_health import Assessment, assess, failures_of, revert_notice, stuck_launch
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Cause
 from daemon.model.enums import (
     ClientStatus,
     DesiredStatus,
@@ -390,7 +391,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
             lines += [f"{where} is placed but has not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)
-            first, *source = _main_event_lines(alloc) or [alloc.client_description]
+            first, *source = _failure_lines(alloc)
             lines += [f"{where} failed: {first}{then}", *source]
             lines += [line for _, state in sorted(alloc.task_states.items()) for line in _quoted(state)]
         else:
@@ -451,6 +452,14 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
     if policy is None or (not policy.unlimited and policy.attempts == 0):
         return "; the reschedule policy allows no replacement"
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
+
+
+def _failure_lines(alloc: Allocation) -> list[str]:
+    """Why an allocation has failed. If the node has ended it, the exit codes of its tasks only follow from that."""
+    condition = alloc.condition
+    if condition is not None and condition.cause in (Cause.TIME_LIMIT, Cause.SHUTDOWN):
+        return [condition.message]
+    return _main_event_lines(alloc) or [alloc.client_description]
 
 
 def _main_event_lines(alloc: Allocation) -> list[str]:

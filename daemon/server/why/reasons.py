@@ -99,7 +99,7 @@ def with_deployment(
         and not alloc.terminal
         and alloc.deployment_status is not None
         and alloc.deployment_status.healthy is False
-        and (cause := cause_of(alloc))
+        and (cause := cause_of(job, alloc))
     ]
     if is_complete and not unhealthy and deployment.status != DeploymentStatus.PAUSED:
         return found

@@ -5,11 +5,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy
+from daemon.health.conditions import condition_of
 from daemon.health.deadlines import Deadlines
 from daemon.health.doubts import why_in_doubt
 from daemon.health.job_health import Assessment
 from daemon.health.regressions import unavailable_allocs
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Cause, Phase
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.job import Job, TaskGroup
 from daemon.model.service import Health
@@ -74,6 +76,11 @@ def count_unavailable(state: State, job: Job, group: TaskGroup, allocs: list[All
 
 def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:
     short = alloc.id[:8]
+    condition = condition_of(state, alloc, group)
+    if condition.phase is Phase.STOPPING:
+        return f"its tasks are being stopped; see `encamp alloc status {short}`"
+    if condition.cause is Cause.NO_RESPONSE:
+        return "it has not responded to a request from an ingress node; see `encamp route status`"
     for name, task in alloc.task_states.items():
         spec = group.task(name)
         lifecycle = spec.lifecycle if spec is not None else None
@@ -82,8 +89,6 @@ def _reason(state: State, group: TaskGroup, alloc: Allocation) -> str:
             return f"its {lifecycle.hook} task {name!r} has not ended; see `encamp alloc logs {short} {name}`"
         if task.state is TaskStateName.PENDING and task.events and task.events[-1].type in WAITS:
             return f"task {name!r} is waiting: {task.events[-1].lines[0]}"
-        if task.is_stopping:
-            return f"task {name!r} is being stopped; see `encamp alloc status {short}`"
     for spec in group.tasks:
         main = alloc.task_states.get(spec.name)
         if spec.lifecycle is None and (main is None or main.state is not TaskStateName.RUNNING):

@@ -1,17 +1,38 @@
 """RestartIndex: the running allocations of each job whose tasks are being restarted. Pure.
 
 Theory: an allocation is `running` between two restarts of its task, so the summary of a job cannot tell a crash loop
-from work. Task states are stored compressed, and a list of jobs cannot afford to unpack them. This index is derived
-from the rows, and is never part of a snapshot.
+from work, and a list of jobs cannot afford to read every allocation. This index is derived from the rows, and is never
+part of a snapshot.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
 
+from daemon.model.alloc import Allocation
+from daemon.model.condition import NEVER_NS, Condition
 from daemon.model.enums import ClientStatus
+from daemon.model.older.conditions import crash_of
 from daemon.state.allocs.task_packing import mentions_restart, unpack_states
 from daemon.state.job_index import JobKey
+
+
+def restarting_until_ns(condition: Condition | None, packed_states: bytes) -> int | None:
+    """Until when an allocation counts as restarting; None: it has not crashed, and is not being restarted."""
+    if condition is not None:
+        is_restarting = condition.stop is not None
+        crash = condition.crash
+        if not is_restarting and crash is None:
+            return None
+    elif mentions_restart(packed_states):
+        tasks = unpack_states(packed_states)
+        is_restarting = any(task.waits_for_restart for task in tasks.values())
+        crash = crash_of(tasks)
+    else:
+        return None
+    if is_restarting:
+        return NEVER_NS
+    return crash.settled_at_ns if crash is not None else 0
 
 
 class RestartIndex:
@@ -20,13 +41,15 @@ class RestartIndex:
     def __init__(self) -> None:
         self._until_ns: dict[JobKey, dict[str, int]] = {}
 
-    def note(self, key: JobKey, alloc_id: str, status: ClientStatus, states: bytes) -> None:
-        """Record the current status and packed task states of an allocation."""
-        if status == ClientStatus.RUNNING and mentions_restart(states):
-            until_ns = max(state.restarting_until_ns for state in unpack_states(states).values())
-            self._until_ns.setdefault(key, {})[alloc_id] = until_ns
+    def note(self, alloc: Allocation, packed_states: bytes) -> None:
+        """Record an allocation as it is now."""
+        key = (alloc.namespace, alloc.job_id)
+        is_running = alloc.client_status == ClientStatus.RUNNING
+        until_ns = restarting_until_ns(alloc.condition, packed_states) if is_running else None
+        if until_ns is not None:
+            self._until_ns.setdefault(key, {})[alloc.id] = until_ns
         elif key in self._until_ns:
-            self.forget(key, alloc_id)
+            self.forget(key, alloc.id)
 
     def forget(self, key: JobKey, alloc_id: str) -> None:
         """Remove an allocation."""
@@ -39,6 +62,9 @@ class RestartIndex:
         known = self._until_ns.get(key)
         return [id_ for id_, until_ns in known.items() if now_ns < until_ns] if known else []
 
+    def is_restarting(self, alloc: Allocation, now_ns: int) -> bool:
+        return now_ns < self._until_ns.get((alloc.namespace, alloc.job_id), {}).get(alloc.id, 0)
+
     def ever(self, key: JobKey) -> Collection[str]:
-        """Ids of the job's running allocations that have a restart among their events."""
+        """Ids of the job's running allocations that have crashed, or are being restarted."""
         return self._until_ns.get(key, ())

@@ -8,10 +8,13 @@ readers.
 
 from __future__ import annotations
 
+from functools import partial
+
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, NetworkStatus
 from daemon.model.base import Strict
+from daemon.model.condition import Condition
 from daemon.model.enums import ClientStatus
 from daemon.state.allocs.task_packing import pack_states
 
@@ -65,6 +68,12 @@ class Patch(Strict, frozen=True, kw_only=True, array_like=True, tag=1):
     modify_time_ns: int
 
 
+class ConditionPatch(Patch, frozen=True, kw_only=True, array_like=True, tag=3):
+    """A kind of its own, because an array always has all its fields, and older servers must read a `Patch`."""
+
+    condition: Condition
+
+
 class Packed(Strict, frozen=True, kw_only=True, array_like=True, tag=2):
     """A complete row, which needs no block. `alloc.task_states` is empty; `task_states` contains them."""
 
@@ -73,7 +82,11 @@ class Packed(Strict, frozen=True, kw_only=True, array_like=True, tag=2):
     task_states: bytes
 
 
-Row = Patch | Packed
+Row = Patch | ConditionPatch | Packed
+
+
+def condition_in(patch: Patch) -> Condition | None:
+    return patch.condition if isinstance(patch, ConditionPatch) else None
 
 
 def slot_shard(slot: int) -> int:
@@ -95,7 +108,8 @@ def pack(slot: int, base: Allocation | None, alloc: Allocation, states: bytes) -
     Both are without task states, which are in `states`.
     """
     if base is not None:
-        patch = Patch(
+        kind = Patch if alloc.condition is None else partial(ConditionPatch, condition=alloc.condition)
+        patch = kind(
             slot=slot,
             client_status=alloc.client_status,
             client_description=alloc.client_description,
@@ -116,6 +130,7 @@ def patched(base: Allocation, patch: Patch) -> Allocation:
         base,
         client_status=patch.client_status,
         client_description=patch.client_description,
+        condition=condition_in(patch),
         deployment_status=patch.deployment_status,
         network_status=patch.network_status,
         modify_index=patch.modify_index,

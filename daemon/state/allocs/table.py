@@ -20,7 +20,7 @@ from daemon.model.alloc import Allocation, AllocBlock, AllocHealth
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.block_ids import BlockIds
 from daemon.state.allocs.node_codes import NodeCodes
-from daemon.state.allocs.restarts import RestartIndex
+from daemon.state.allocs.restarts import RestartIndex, restarting_until_ns
 from daemon.state.allocs.rows import (
     AS_PLACED,
     CHANGED,
@@ -33,13 +33,14 @@ from daemon.state.allocs.rows import (
     Patch,
     Row,
     StoredBlock,
+    condition_in,
     pack,
     patched,
     slot_shard,
     whole,
 )
 from daemon.state.allocs.slots import AllocSlots
-from daemon.state.allocs.task_packing import mentions_restart, unpack_states
+from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.table import ID_SHARDS, Table, id_shard, number_shard, prefix_shard
 
 JobKey = tuple[str, str]
@@ -129,6 +130,7 @@ class AllocTable:
                         id=entry.facts.alloc_id(row),
                         node_id=self.codes.ids[codes[position]],
                         client_status=patch.client_status,
+                        condition=condition_in(patch),
                         deployment_status=patch.deployment_status,
                     )
                 elif (alloc := self.row_of(entry, row, brief=True)) is not None:
@@ -264,7 +266,7 @@ class AllocTable:
             self.ended.add(slot)
         else:
             self.ended.discard(slot)
-        self.restarts.note((after.namespace, after.job_id), after.id, after.client_status, states)
+        self.restarts.note(after, states)
         live = before.terminal - after.terminal
         if live or before.job_version != after.job_version:
             counts = self._job(after.namespace, after.job_id)
@@ -329,7 +331,7 @@ class AllocTable:
     def _index_row(self, row: Packed) -> None:
         alloc = row.alloc
         self.rows.put(alloc.id, row)
-        self.restarts.note((alloc.namespace, alloc.job_id), alloc.id, alloc.client_status, row.task_states)
+        self.restarts.note(alloc, row.task_states)
         self._job(alloc.namespace, alloc.job_id).count(alloc.job_version, 1, int(not alloc.terminal))
         self.count += 1
         if row.slot == NO_SLOT:
@@ -348,11 +350,8 @@ class AllocTable:
             facts = self._block(number).facts
             self._job(facts.namespace, facts.job_id).count(facts.job_version, count, count - ended[number])
         for patch in patches:
-            if mentions_restart(patch.task_states):
-                alloc = self._read_bare(patch)
-                self.restarts.note(
-                    (alloc.namespace, alloc.job_id), alloc.id, alloc.client_status, patch.task_states
-                )
+            if restarting_until_ns(condition_in(patch), patch.task_states) is not None:
+                self.restarts.note(self._read_bare(patch), patch.task_states)
 
     def _job(self, namespace: str, job_id: str) -> JobAllocs:
         key = (namespace, job_id)

@@ -1,7 +1,8 @@
 """Apply: reports of nodes about allocations, requests to move or replace them, evaluations and services. Pure.
 
-Theory: a node may change only the client status, its description, task states, health and network status. The status of
-an allocation that has ended does not change any more, and health counts only for the deployment that it was judged for.
+Theory: a node may change only the client status, its description, task states, condition, health and network status.
+The status of an allocation that has ended does not change any more, and health counts only for the deployment that it
+was judged for.
 Reports of a node that is down or disconnected are dropped: a report that was on its way when the servers gave the node
 up must not bring back what has been replaced.
 """
@@ -10,14 +11,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation, AllocHealth, DesiredTransition
+from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.disruption import BUDGET_SINCE
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.errors import NotFound
 from daemon.model.service import SUSPECTS_SINCE, Health, ServiceInstance
+from daemon.model.stops import StopReason
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
-from daemon.state.commands.allocs import ServiceDelete
+from daemon.state.commands.allocs import AllocsProbed, ServiceDelete
 
 
 @applies(AllocClientUpdate)
@@ -56,7 +58,7 @@ def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
 
 def _was_withdrawn(draft: Draft, alloc: Allocation) -> bool:
     """Whether it was stopped while its node was away, which may report it before it has heard of that."""
-    was_away = alloc.away_since_ns or alloc.desired_description == STOPPED_FOR_VOLUME
+    was_away = alloc.away_since_ns or alloc.stop_reason is StopReason.VOLUME
     if not (was_away and alloc.server_terminal) or draft.tables.feature_level < SUSPECTS_SINCE:
         return False
     return alloc.id not in draft.tables.services.rows
@@ -156,6 +158,7 @@ def _updated(draft: Draft, before: Allocation, update: ClientUpdate) -> Allocati
         before,
         client_status=before.client_status if lost else update.client_status,
         client_description=before.client_description if lost else update.client_description,
+        condition=update.condition,
         deployment_status=health,
         network_status=update.network_status or before.network_status,
         modify_index=draft.index,
@@ -174,6 +177,18 @@ def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTrans
         no_shutdown_delay=stored.no_shutdown_delay or asked.no_shutdown_delay,
         migrate_disable_placement=stored.migrate_disable_placement or asked.migrate_disable_placement,
     )
+
+
+@applies(AllocsProbed)
+def apply_probed(draft: Draft, command: AllocsProbed) -> None:
+    """End the wait of allocations for their first probe, and tell their nodes."""
+    for alloc_id in command.alloc_ids:
+        before = draft.tables.allocs.bare(alloc_id)
+        if before is not None and before.awaits_probe:
+            after = replace(
+                before, awaits_probe=False, modify_index=draft.index, alloc_modify_index=draft.index
+            )
+            draft.put_alloc(before, after)
 
 
 @applies(EvalsUpsert)

@@ -25,6 +25,7 @@ from daemon.state.allocs.table import AllocTable
 from daemon.state.apply import csi, disruptions, revival
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.stops import inherited_stop, pass_on_stop, stop_record
 from daemon.state.apply.volumes import bind, claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
@@ -287,9 +288,11 @@ def _sticky(run: _Pass, version: int, name: str) -> bool:
 
 def _store_alloc(run: _Pass, alloc: Allocation) -> None:
     draft = run.draft
+    before = draft.tables.allocs.bare(alloc.previous_allocation) if alloc.previous_allocation else None
     draft.add_alloc(
         replace(
             alloc,
+            predecessor_stop=inherited_stop(before, alloc) if before is not None else None,
             create_index=draft.index,
             modify_index=draft.index,
             alloc_modify_index=draft.index,
@@ -303,7 +306,6 @@ def _store_alloc(run: _Pass, alloc: Allocation) -> None:
         run.with_data.setdefault(alloc.job_version, []).append(alloc)
     if len(draft.tables.volumes) and _sticky(run, alloc.job_version, alloc.task_group):
         _claim(run, alloc)
-    before = draft.tables.allocs.bare(alloc.previous_allocation) if alloc.previous_allocation else None
     if before is not None and before.id not in (alloc.id, alloc.overlaps):
         after = replace(
             before, next_allocation=alloc.id, modify_index=draft.index, modify_time_ns=draft.time_ns
@@ -332,6 +334,7 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
         before,
         desired_status=before.desired_status if wanted else stop.desired_status,
         desired_description=before.desired_description if wanted else stop.desired_description,
+        stop=before.stop if wanted else stop_record(draft, before, stop.reason),
         client_status=status or before.client_status,
         client_description=stop.desired_description if status else before.client_description,
         followup_eval_id=stop.followup_eval_id or before.followup_eval_id,
@@ -344,6 +347,8 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
         alloc_modify_index=draft.index,
     )
     draft.put_alloc(before, after)
+    if not wanted:
+        pass_on_stop(draft, after)
 
 
 def _update(run: _Pass, update: InPlaceUpdate, moved: str) -> None:

@@ -12,12 +12,13 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import NODE_LOST, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.csi import AttachmentState, ClaimState, CSIAttachment
 from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.resources import usage_of
+from daemon.model.stops import StopReason
 from daemon.model.volume import PAUSES_SINCE, bindings_in_force
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply import volumes
@@ -35,7 +36,7 @@ def lost_with(node: Node, allocs: Iterable[Allocation]) -> list[Allocation]:
         alloc
         for alloc in allocs
         if alloc.is_lost_without_replacement
-        and alloc.desired_description == NODE_LOST
+        and alloc.stop_reason is StopReason.NODE_LOST
         and alloc.away_since_ns >= node.absent_since_ns
     ]
 
@@ -199,6 +200,7 @@ def _continue(draft: Draft, lost: Allocation) -> Allocation:
         lost,
         desired_status=DesiredStatus.RUN,
         desired_description="",
+        stop=None,
         client_status=ClientStatus.RUNNING if lost.began else ClientStatus.PENDING,
         client_description="its node has returned",
         followup_eval_id="",

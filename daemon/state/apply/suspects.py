@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from daemon.model.alloc import NODE_LOST, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job
+from daemon.model.stops import StopReason
 from daemon.state.apply import volumes
 from daemon.state.apply.draft import Draft
 from daemon.state.job_index import JobKey
@@ -62,7 +63,7 @@ def _slot(job: Job | None, alloc: Allocation) -> tuple[str, str]:
 
 def _is_dismissed(draft: Draft, job: Job, alloc: Allocation, newest_index: int) -> bool:
     node = draft.tables.nodes.get(alloc.node_id)
-    if node is None or (alloc.server_terminal and alloc.desired_description != NODE_LOST):
+    if node is None or (alloc.server_terminal and alloc.stop_reason is not StopReason.NODE_LOST):
         return True
     # the scheduler has not dealt with it yet, and its node would not register it again
     if alloc.client_status not in (ClientStatus.LOST, ClientStatus.UNKNOWN):

@@ -13,9 +13,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import Conflict
+from daemon.model.stops import STOP_DESCRIPTIONS, StopReason
 from daemon.model.volume import (
     BACKUP,
     DELETING,
@@ -30,6 +31,7 @@ from daemon.model.volume import (
     ends_before_move,
 )
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.stops import stop_record
 from daemon.state.commands import (
     BackupRepositoryCreate,
     BackupRepositoryUpdate,
@@ -206,7 +208,8 @@ def _end(draft: Draft, user: Allocation) -> None:
         after = replace(
             before,
             desired_status=DesiredStatus.STOP,
-            desired_description=STOPPED_FOR_VOLUME,
+            desired_description=STOP_DESCRIPTIONS[StopReason.VOLUME],
+            stop=stop_record(draft, before, StopReason.VOLUME),
             holds_quota=draft.quotas is not None and counts_stops(draft.tables),
             modify_index=draft.index,
             modify_time_ns=draft.time_ns,

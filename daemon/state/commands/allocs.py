@@ -6,23 +6,26 @@ from typing import ClassVar
 
 from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.base import Strict
+from daemon.model.condition import Condition
 from daemon.model.disruption import BUDGET_SINCE, Grant
 from daemon.model.enums import ClientStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.service import ServiceInstance
+from daemon.model.stops import RECORDS_SINCE
 from daemon.state.commands.base import Command
 
 
 class ClientUpdate(Strict, frozen=True, kw_only=True):
     """A node's report about one of its allocations."""
 
-    newer: ClassVar[dict[str, int]] = {"services": 2}
+    newer: ClassVar[dict[str, int]] = {"services": 2, "condition": RECORDS_SINCE}
 
     alloc_id: str
     client_status: ClientStatus
     client_description: str = ""
     #: packed (see task_packing), as every server stores them. Empty: unchanged.
     task_states: bytes = b""
+    condition: Condition | None = None
     health: AllocHealth | None = None
     #: the deployment for which health was judged; None: not said.
     deployment_id: str | None = None
@@ -44,6 +47,14 @@ class AllocTransition(Command, frozen=True, kw_only=True):
 
     transitions: dict[str, DesiredTransition]
     evaluations: tuple[Evaluation, ...] = ()
+
+
+class AllocsProbed(Command, frozen=True, kw_only=True):
+    """These allocations have responded to an ingress node, or none can ask them."""
+
+    since: ClassVar[int] = RECORDS_SINCE
+
+    alloc_ids: tuple[str, ...]
 
 
 class DisruptionGrant(Command, frozen=True, kw_only=True):

@@ -6,8 +6,6 @@ only tell known failures apart, and never decide whether something is a violatio
 
 from __future__ import annotations
 
-from daemon.model.alloc import STOPPED_FOR_VOLUME
-
 
 class Records:
     """Reads the most advanced state that any server has had."""
@@ -98,7 +96,7 @@ class Records:
             return "job-stop"
         if alloc.desired_status == "run":
             return "restart"
-        if alloc.desired_description == STOPPED_FOR_VOLUME:
+        if "of a volume" in alloc.desired_description:
             return "volume"
         if alloc.desired_transition.to_node or "rebalanc" in alloc.desired_description:
             return "rebalance"

@@ -64,6 +64,7 @@ class Application:
     #: in place of those for `paths`.
     routes: tuple[Route, ...] = ()
     group: str = "group"
+    #: "": it declares no check, and its port accepts connections from its start.
     check_path: str = "/health"
     health_check: str = "checks"
     deadline_s: int = HEALTHY_DEADLINE_S
@@ -150,7 +151,7 @@ def periodic_job():
 def _service(app):
     check = Check(name="alive", type="http", path=app.check_path, interval_ns=2 * SECOND, timeout_ns=SECOND)
     routes = app.routes or tuple(Route(host=app.host, path=path, tls=NO_TLS) for path in app.paths)
-    return Service(name=app.name, port_label="http", checks=(check,), routes=routes)
+    return Service(name=app.name, port_label="http", checks=(check,) if app.check_path else (), routes=routes)
 
 
 def _tasks(app):
@@ -159,6 +160,8 @@ def _tasks(app):
         "START_S": "inf" if app.is_broken else str(app.start_s),
         "REQUEST_S": str(app.request_s),
     }
+    if not app.check_path:
+        env["OPENS_PORT"] = "at once"
     mounts = tuple(
         VolumeMount(volume=name, destination=VOLUMES_DIRECTORY + name) for name in app.volume_names
     )

@@ -1,4 +1,4 @@
-"""The availability of an instance, after what its node has reported."""
+"""The availability of an instance, after what a node of version 0.5 has reported, which states no condition."""
 
 import pytest
 from msgspec.structs import replace
@@ -14,13 +14,14 @@ from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, MigrateStrategy, UpdateStrategy
 from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.tasks import TaskState
-from daemon.model.volume import PAUSE_REASON
 from daemon.node.runner import task_events
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State
 from plugins.driver import ExitResult
 from tests.support.state_factory import World, alloc, job
+
+PAUSE_REASON = "It is paused for a backup, move or restore of its volume"
 
 
 class OneInstance(World):

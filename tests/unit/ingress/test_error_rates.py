@@ -1,130 +1,84 @@
-"""When the requests of a route count as failing."""
+"""When the finished requests of a route count as failing."""
 
 import pytest
 
-from daemon.ingress.error_rates import ErrorWindow, Stalls
-from daemon.model.ingress import Requests
+from daemon.ingress.error_rates import ErrorWindow, Sample
+
+
+def verdicts(traffic, seconds=600, error_percent=20, instances=lambda second: {"a"}):
+    """By second, whether the route is failing. `traffic` gives the requests and the errors of a second."""
+    window = ErrorWindow()
+    failing = {}
+    for second in range(seconds + 1):
+        requests, errors = traffic(second)
+        samples = [Sample(second, "a", requests, errors)] if requests else []
+        window.update(samples, instances(second), error_percent)
+        rate = window.rate(second, error_percent)
+        failing[second] = rate is not None and rate.is_failing
+    return failing
+
+
+def every(period_s, requests, errors):
+    return lambda second: (0, 0) if second % period_s else (requests, errors)
 
 
 @pytest.mark.parametrize(
-    ("traffic", "is_failing"),
+    ("traffic", "within_s"),
     [
-        pytest.param(lambda t: (30, 30, 0), True, id="only errors"),
-        pytest.param(lambda t: (30, 10, 0), True, id="one instance of three"),
-        pytest.param(lambda t: (100, 2, 0), False, id="a few errors"),
-        pytest.param(lambda t: (0, 0, 0) if t % 60 else (1, 1, 0), True, id="one request a minute"),
-        pytest.param(lambda t: (50, 50, 0) if t == 150 else (0, 0, 0), False, id="one burst"),
-        pytest.param(lambda t: (50, 50, 0) if t < 100 else (0, 0, 0), True, id="the clients have left"),
-        pytest.param(lambda t: (30, 30 if t < 280 else 0, 0), False, id="a recovery"),
-        pytest.param(lambda t: (5, 0, 5), True, id="no response"),
-        pytest.param(lambda t: (5, 0, 1), False, id="long polls"),
-        pytest.param(lambda t: (6, 0, 2), True, id="one instance of three hangs"),
-        pytest.param(lambda t: (10, 0, 9), True, id="only a static page responds"),
-        pytest.param(lambda t: (0, 0, 0), False, id="no traffic"),
+        pytest.param(every(1, 30, 30), 10, id="only errors"),
+        pytest.param(every(1, 30, 10), 10, id="one request of three"),
+        pytest.param(every(20, 1, 1), 40, id="a few visitors"),
+        pytest.param(every(60, 1, 1), 120, id="a monitor each minute"),
+        pytest.param(every(140, 1, 1), 280, id="a slower monitor"),
     ],
 )
-def test_after_five_minutes(traffic, is_failing):
-    window = ErrorWindow()
-    for second in range(0, 301, 3):
-        window.add(second, *traffic(second))
-    assert window.rate(300).is_failing == is_failing
+def test_lasting_errors_are_reported_without_a_break(traffic, within_s):
+    assert all(is_failing for second, is_failing in verdicts(traffic).items() if second >= within_s)
 
 
 @pytest.mark.parametrize(
-    ("last", "arrivals", "is_failing"),
+    "traffic",
     [
-        pytest.param(Requests(1, 0, 1, 900, 900), range(3, 60, 3), True, id="it hangs"),
-        pytest.param(Requests(1, 0, 1, 900, 900), [3, 6, 9], True, id="a pool of clients waits"),
-        pytest.param(Requests(1, 0, 1, 900, 900), [3, 40], False, id="two downloads"),
-        pytest.param(Requests(1, 0, 1, 10**8, 10**8), range(3, 60, 3), False, id="it is always slow"),
-        pytest.param(Requests(1), range(3, 60, 3), False, id="WebSockets"),
+        pytest.param(every(1, 100, 2), id="a few errors"),
+        pytest.param(lambda second: (50, 50) if 150 <= second < 158 else (0, 0), id="one burst"),
+        pytest.param(lambda second: (11, 1) if second in (0, 10, 20, 30) else (0, 0), id="a scanner"),
+        pytest.param(every(200, 1, 1), id="errors that are too far apart to be fresh"),
+        pytest.param(every(1, 0, 0), id="no traffic"),
     ],
 )
-def test_requests_arrive_and_none_ends(last, arrivals, is_failing):
-    window = ErrorWindow()
-    window.note_arrivals(0, last, has_arrivals=True)
-    for second in range(1, 60):
-        window.note_arrivals(second, None, has_arrivals=second in arrivals)
-    assert window.rate(60).is_failing == is_failing
-    window.note_arrivals(61, last, has_arrivals=True)
-    assert not window.rate(61).is_failing
-
-
-def test_new_instances_that_hang_are_measured_by_the_old_ones():
-    window = ErrorWindow()
-    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True)
-    window.note_arrivals(9, Requests(1, 1, 1, 6 * 10**6, 6 * 10**6), has_arrivals=True)
-    window.forget_failures()
-    for second in range(12, 45, 3):
-        window.note_arrivals(second, None, has_arrivals=True)
-    assert window.rate(45).is_failing
+def test_these_are_never_reported(traffic):
+    assert not any(verdicts(traffic).values())
 
 
 @pytest.mark.parametrize(
-    ("arrivals", "stalls", "is_failing"),
+    ("during", "afterwards", "within_s"),
     [
-        pytest.param([3, 6, 9], Stalls(0, 0), False, id="three downloads"),
-        pytest.param([3], Stalls(6, 5), True, id="six clients hang at once"),
-        pytest.param([3], Stalls(6, 0), False, id="six idle WebSockets"),
-        pytest.param([3], Stalls(1, 1), False, id="one long poll"),
+        pytest.param(every(1, 30, 30), every(1, 30, 0), 1, id="a busy route"),
+        pytest.param(every(10, 1, 1), every(10, 1, 0), 30, id="a quiet one"),
+        pytest.param(every(1, 30, 30), every(1, 0, 0), 151, id="the clients have left"),
     ],
 )
-def test_the_connections_decide_whether_long_requests_hang(arrivals, stalls, is_failing):
-    window = ErrorWindow()
-    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True)
-    for second in arrivals:
-        window.note_arrivals(second, None, has_arrivals=True)
-    window.note_stalls(0, stalls)
-    assert window.rate(60).is_failing == is_failing
+def test_the_end_of_errors(during, afterwards, within_s):
+    failing = verdicts(lambda second: during(second) if second <= 100 else afterwards(second))
+    assert failing[100]
+    assert not any(is_failing for second, is_failing in failing.items() if second >= 100 + within_s)
 
 
-@pytest.mark.parametrize("ends_at", [6, 57])
-@pytest.mark.parametrize("stalls", [None, Stalls(9, 9)])
-@pytest.mark.parametrize("old", [Requests(1, 0, 1, 10**8, 10**8), Requests(1)], ids=["download", "WebSocket"])
-def test_the_end_of_an_older_request_does_not_hide_a_hang(old, stalls, ends_at):
-    window = ErrorWindow()
-    window.note_stalls(0, stalls)
-    quick = Requests(1, 0, 1, 900, 900)
-    ended = {0: quick, ends_at: old}
-    for second in range(0, 60, 3):
-        window.note_arrivals(second, ended.get(second), has_arrivals=True, has_success=second in ended)
-    assert window.rate(60).is_failing
-    window.note_arrivals(60, quick, has_arrivals=True, has_success=True)
-    assert not window.rate(60).is_failing
+@pytest.mark.parametrize("period_s", [1, 3])
+def test_a_route_with_its_own_limit_notices_one_broken_page(period_s):
+    def traffic(second):
+        return (0, 0) if second % period_s else (1, second % (7 * period_s) == 0)
+
+    assert sum(verdicts(traffic).values()) < 100
+    failing = verdicts(traffic, error_percent=10)
+    assert all(failing[second] for second in range(45, 600))
 
 
-@pytest.mark.parametrize("has_success", [True, False])
-def test_the_404s_of_scanners_do_not_hide_errors(has_success):
-    window = ErrorWindow()
-    for second in range(0, 60, 3):
-        window.add(second, 7, 1, 0, has_success=has_success)
-    assert window.rate(60).is_failing != has_success
-
-
-def test_long_polls_hang_when_they_take_much_longer_than_ever():
-    window = ErrorWindow()
-    window.note_arrivals(0, Requests(1, 0, 1, 55 * 10**6, 55 * 10**6), has_arrivals=True, has_success=True)
-    for second in range(3, 90, 3):
-        window.note_arrivals(second, None, has_arrivals=True)
-        assert window.rate(second).is_failing == (second > 83)
-
-
-@pytest.mark.parametrize("keeps_growing", [True, False])
-def test_one_success_ends_a_hang_only_if_no_further_requests_pile_up(keeps_growing):
-    window = ErrorWindow()
-    for second in range(0, 61, 3):
-        waiting = second if keeps_growing else 9
-        window.note_stalls(second, Stalls(waiting, waiting))
-        ended = None if second % 60 else Requests(1, 0, 1, 900, 900)
-        window.note_arrivals(second, ended, has_arrivals=True, has_success=bool(ended))
-    assert window.rate(60).is_failing == keeps_growing
-
-
-def test_a_restart_of_the_proxy_is_no_recovery_from_a_hang():
-    window = ErrorWindow()
-    window.note_arrivals(0, Requests(1, 0, 1, 900, 900), has_arrivals=True, has_success=True)
-    window.add(0, 1, 0, 0, has_success=True)
-    for second in range(3, 60, 3):
-        window.note_arrivals(second, None, has_arrivals=True)
-    window.note_stalls(60, Stalls(0, 0))
-    assert not window.rate(60).has_success
+def test_the_errors_of_an_instance_leave_the_route_with_it():
+    failing = verdicts(
+        lambda second: (5, 5) if second < 50 else (0, 0),
+        instances=lambda second: set() if second == 60 else {"a"},
+    )
+    assert failing[59]
+    assert not failing[60]
+    assert not failing[61]

@@ -13,6 +13,7 @@ from daemon.ingress.access_log import AccessLog
 from daemon.ingress.certificates import CertificateServer
 from daemon.ingress.upstreams import Upstreams, eligible_instances
 from daemon.model.ingress import IngressConfig, KeyPair, Requests, Upstream
+from daemon.model.route import Route
 from tests.support.banks import bank
 
 A, B, CANARY = Upstream("10.0.0.1", 1), Upstream("fd00::2", 2), Upstream("10.0.0.3", 3, is_canary=True)
@@ -108,7 +109,7 @@ async def test_a_pool_that_stays_empty_has_a_record_that_caddy_can_cache():
     [
         ({"status": 0}, 0, ""),
         ({"status": 0, "headers_ms": ""}, 500_000, ""),
-        ({"status": 0, "headers_ms": "", "duration": 3 * 10**9}, 3_000_000, "gave up after 3 s"),
+        ({"status": 0, "headers_ms": "", "duration": 3 * 10**9}, 3_000_000, ""),
         ({"duration": 0}, 1500, ""),
     ],
 )
@@ -128,40 +129,62 @@ def test_refused_requests_are_counted_separately():
     assert (requests["a.com"].total, unforwarded, log.take()) == (3, {"a.com": 1}, ({}, {}))
 
 
+def finished(log):
+    """The finished requests of a.com, and the failed ones among them."""
+    samples = log.take_samples(0).get("a.com", ())
+    return sum(sample.requests for sample in samples), sum(sample.errors for sample in samples)
+
+
 @pytest.mark.parametrize(
-    ("error", "length", "abandoned"),
+    ("error", "length", "errors"),
     [
-        ("reading: unexpected EOF", b"", {"a.com": 1}),
-        ("reading: context canceled", b"", {}),
-        ("reading: context canceled", b"9000", {"a.com": 1}),
-        ("writing: broken pipe", b"9000", {}),
+        ("reading: unexpected EOF", b"9000", 1),
+        ("reading: unexpected EOF", b"", 0),
+        ("reading: context canceled", b"", 0),
+        ("reading: context canceled", b"9000", 0),
+        ("writing: broken pipe", b"9000", 0),
     ],
 )
-def test_an_interrupted_response_counts_only_if_the_instance_has_not_delivered(error, length, abandoned):
+def test_an_interrupted_response_fails_only_if_the_instance_has_not_delivered(error, length, errors):
     log = AccessLog()
     log.feed(
         b'{"logger": "http.handlers.reverse_proxy", "msg": "aborting", "error": "%b"}\n' % error.encode(), 0
     )
-    log.feed(b'{"user_id": "a.com 1.5/%b ", "status": 200, "duration": 0}\n' % length * 2, 0)
-    assert log.take_abandoned() == abandoned
+    log.feed(b'{"user_id": "a.com|i 1.5/%b ", "status": 200, "duration": 0}\n' % length * 2, 0)
+    assert finished(log) == (2, errors)
     assert not log.last_message
 
 
+SLOW = {"user_id": "a.com|i 15000/9 ", "duration": 15 * 10**9}
+DOWNLOAD = {"user_id": "a.com|i 1.5/9 ", "duration": 150 * 10**9}
+LEFT = {"user_id": "a.com|i / context canceled", "status": 499, "duration": 15 * 10**9}
+PATIENT = {"max_latency_ns": 5 * 10**9}
+
+
 @pytest.mark.parametrize(
-    ("status", "user_id", "succeeded"),
+    ("limits", "fields", "expected"),
     [
-        (200, "a 1.5 ", True),
-        (302, "a 1.5 ", True),
-        (404, "a 1.5 ", False),
-        (308, "a", False),
-        (0, "a  ", False),
+        ({}, {"status": 404}, (1, 0)),
+        ({}, {"status": 500}, (1, 1)),
+        ({}, SLOW, (1, 0)),
+        ({}, LEFT, (0, 0)),
+        ({}, LEFT | {"user_id": "a.com|i / ", "status": 0}, (0, 0)),
+        ({}, {"user_id": "a.com|down.route.encamp.:1 / ", "status": 503}, (0, 0)),
+        ({"error_statuses": ("403",)}, {"status": 403}, (1, 1)),
+        ({"error_statuses": ("403",)}, {"status": 404}, (1, 0)),
+        ({"error_statuses": ("4xx",)}, {"status": 404}, (1, 1)),
+        ({"error_statuses": ("4xx",)}, LEFT, (0, 0)),
+        ({"error_statuses": ("4xx",)}, {"user_id": "a.com", "status": 401}, (0, 0)),
+        (PATIENT, SLOW, (1, 1)),
+        (PATIENT, LEFT, (1, 1)),
+        (PATIENT, DOWNLOAD, (1, 0)),
     ],
 )
-def test_only_a_good_status_from_an_instance_is_a_success(status, user_id, succeeded):
+def test_which_requests_have_finished_and_which_have_failed(limits, fields, expected):
     log = AccessLog()
-    log.feed(line(status=status, user_id=user_id), 0)
-    assert ("a" in log.take_succeeded()) == succeeded
-    assert not log.take_succeeded()
+    log.routes = {"a.com": Route(host="a.com", **limits)}
+    log.feed(line(**fields), 0)
+    assert finished(log) == expected
 
 
 def test_a_grpc_call_that_exceeds_its_deadline_is_no_response():

@@ -149,6 +149,11 @@ class TaskContext:
         """Add an event with this text, redacted, to the task."""
         self.emit(task_events.note(event_type, self.deps.now_ns(), self.redact(text)))
 
+    def note_missing_input(self, text: str) -> None:
+        """Say what the task's launch is waiting for."""
+        event = task_events.note(EventType.TEMPLATE, self.deps.now_ns(), self.redact(text))
+        self.post(i.ForTask(task=self.name, input=i.Note(event=event, lacks_input=True)))
+
     async def lack_of_space(self) -> str:
         """Why a start would fail now for lack of disk space; "" if it would not."""
         has_space = await asyncio.to_thread(self.deps.disk.has_space)

@@ -15,7 +15,6 @@ from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
 from daemon.model.credentials import Identity
 from daemon.model.errors import EncampError
-from daemon.model.tasks import MISSING_INPUT
 from daemon.model.template import Template
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook
@@ -76,7 +75,7 @@ class IdentityHook(TaskHook):
                 if not self.context.deps.is_cut_off():
                     raise
                 if attempt == 0:
-                    self.context.note(f"{MISSING_INPUT}a response from the servers")
+                    self.context.note_missing_input("Missing: a response from the servers")
         return tokens
 
     async def poststart(self, running: Running) -> None:

@@ -12,6 +12,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from daemon.model.condition import Cause
 from daemon.model.route import REQUEST_DRAIN_NS, ROUTE_DELAY_NS
 from daemon.model.service import ALLOC_MODES, Health, ServiceInstance
 from daemon.model.tasks import EventType, TaskState
@@ -73,7 +74,7 @@ class ServiceHook:
         #: the version whose routes an update in place has ended, and until when their requests may be open.
         self._formerly_routed: Placed | None = None
         self._former_requests_end_ns = 0
-        self._reported = i.Checked(statuses=core.record.checks, good_since_ns=0)
+        self._reported: i.Checked | None = None
 
     def sync(
         self, placed: Placed, rendered: Mapping[str, Mapping[str, str]]
@@ -104,6 +105,8 @@ class ServiceHook:
                 is_suspected = self.checks.is_suspected(registration.checks)
                 instances.append(replace(instance, status=status, is_suspected=is_suspected))
         self._instances = tuple(instances)
+        if self._core.spec.has_checks:
+            self._report()
         return self._instances if self._registrations else None
 
     def _is_serving(self, task_name: str) -> bool:
@@ -245,12 +248,33 @@ class ServiceHook:
             statuses=self.checks.statuses,
             good_since_ns=good_ns,
             why_not=why_not,
+            cause=self._cause(),
             main_passes=passes,
             inconclusive=self.checks.inconclusive,
         )
         if checked != self._reported:
             self._reported = checked
             self._post(checked)
+
+    def _cause(self) -> Cause:
+        """The worst way in which a check keeps the instance from being ready."""
+        is_routed = any(registration.has_routes for registration in self._registrations)
+        causes = set()
+        for registration in filter(self._counts, self._registrations):
+            for cause in map(self.checks.cause, registration.checks):
+                is_unrouted = cause is Cause.CHECK and is_routed and not registration.has_routes
+                causes.add(Cause.UNROUTED_CHECK if is_unrouted else cause)
+        worst_first = (Cause.CHECK, Cause.UNROUTED_CHECK, Cause.OPTIONAL_CHECK)
+        return next((cause for cause in worst_first if cause in causes), Cause.NONE)
+
+    def _counts(self, registration: Registration) -> bool:
+        """Whether the service's checks count now. Those of a sidecar without routes do only while it runs."""
+        if registration.is_withheld:
+            return False
+        if not registration.instance.task or registration.has_routes:
+            return True
+        task = self._core.tasks[registration.instance.task]
+        return task.is_running or (task.spec.role == Role.MAIN and not task.record.state.successful)
 
     def with_former_routes(self, spec: AllocSpec, placed: Placed) -> AllocSpec:
         """Adjust the spec of an in-place update that has removed the routes.

@@ -2,91 +2,71 @@
 
 Theory: a task that has used up its restarts has had every chance that its job allows. If there is a version to revert
 to, that is enough. If there is none, nothing would run after the end of the deployment. So replacements continue until
-several in a row have failed in the same way, because what the tasks wait for may still become available.
+several have failed in the same way, because what the tasks wait for may still become available.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus
-from daemon.model.job import TaskGroup
-from daemon.model.tasks import EventType
+from daemon.model.condition import Cause, Condition
+from daemon.model.enums import ClientStatus, JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.older import conditions as older
 
-#: how many allocations in a row must fail in the same way: with a version to revert to, and without one.
+#: how many allocations of an instance must fail in the same way: with a version to revert to, and without one.
 SAME_BEFORE_REVERT, SAME = 2, 3
 
 
-def fail_fast_reason(
-    alloc: Allocation, group: TaskGroup | None, others: Mapping[str, Allocation], *, reverts: bool
-) -> str:
-    """Why an allocation ends its deployment; "": it does not. `others`: of the same deployment, by id."""
-    # the restarts of a healthy allocation may be older than the deployment, or the fault of its node
-    was_healthy = alloc.deployment_status is not None and alloc.deployment_status.healthy
-    if reverts and not was_healthy and (name := _used_up(alloc, group)):
-        return (
-            f"task {name!r} of allocation {alloc.id[:8]} has used up its restarts: {_last_cause(alloc, name)}"
-        )
-    ends = _ends(alloc)
-    streak = 1
-    previous = others.get(alloc.previous_allocation)
-    while ends and previous is not None and _ends(previous) == ends:
-        streak += 1
-        previous = others.get(previous.previous_allocation)
-    limit = SAME_BEFORE_REVERT if reverts else SAME
-    if streak < limit:
-        return ""
-    name = min(ends)
-    return f"{streak} allocations in a row failed in the same way: task {name!r}: {_last_cause(alloc, name)}"
+def hopeless_allocs(
+    job: Job, allocs: list[Allocation], reverting_groups: set[str]
+) -> Iterator[tuple[Allocation, str]]:
+    """The allocations that end their deployment, each with the reason. `allocs`: all of that deployment."""
+    failed = (alloc for alloc in allocs if alloc.client_status is ClientStatus.FAILED)
+    failures = {alloc.id: _failure(job, alloc) for alloc in failed}
+    counts = Counter(failures.values())
+    for alloc in allocs:
+        if alloc.server_terminal or alloc.next_allocation:
+            continue
+        reverts = alloc.task_group in reverting_groups
+        # the restarts of a healthy allocation may be older than the deployment, or the fault of its node
+        was_healthy = alloc.deployment_status is not None and alloc.deployment_status.healthy
+        crash = _condition(job, alloc).crash if reverts and not was_healthy else None
+        count = counts[failures[alloc.id]] if alloc.id in failures else 0
+        if crash is not None and crash.is_out_of_restarts:
+            task = f"task {crash.task!r} of allocation {alloc.id[:8]}"
+            yield alloc, f"{task} has used up its restarts: {crash.message}"
+        elif count >= (SAME_BEFORE_REVERT if reverts else SAME):
+            yield alloc, f"{count} allocations failed in the same way: {cause_of(job, alloc)}"
 
 
-def _used_up(alloc: Allocation, group: TaskGroup | None) -> str:
-    """The name of a task that has used up its restarts, or "". In the mode `delay`, one that has to wait counts."""
-    for name, state in sorted(alloc.task_states.items()):
-        if state.restarts and (state.failed or state.policy_restarts > _failures_needed(name, group)):
-            return name
-    return ""
+def _failure(job: Job, alloc: Allocation) -> tuple[object, ...]:
+    """Equal for the allocations of one instance that have failed in the same way."""
+    condition = _condition(job, alloc)
+    if condition.cause is Cause.NONE or job.type is JobType.SYSTEM:
+        return (alloc.id,)  # nothing is known, or its node may be to blame
+    crash = condition.crash if condition.cause is Cause.CRASH else None
+    ending = (crash.task, crash.exit_code, crash.signal) if crash is not None else ()
+    return alloc.name, condition.cause, ending
 
 
-def _failures_needed(name: str, group: TaskGroup | None) -> float:
-    """The restarts after which a task has to wait; infinite unless its restart mode is `delay`."""
-    if group is None:
-        return float("inf")
-    task_policy = next((task.restart_policy for task in group.tasks if task.name == name), None)
-    policy = task_policy or group.restart_policy
-    if policy is None or policy.mode != "delay":
-        return float("inf")
-    return policy.attempts
+def _condition(job: Job | None, alloc: Allocation) -> Condition:
+    if alloc.condition is not None:
+        return alloc.condition
+    group = job.group(alloc.task_group) if job is not None else None
+    return older.condition_of(alloc, group or TaskGroup(name=alloc.task_group), services=())
 
 
-def _ends(alloc: Allocation) -> dict[str, tuple[str, int, int]]:
-    """How its failed tasks ended; all tasks, if it has failed because they exited too soon."""
-    ends = {name: state.last_end for name, state in alloc.task_states.items() if state.failed}
-    if not ends and alloc.client_status is ClientStatus.FAILED:
-        ends = {name: state.last_end for name, state in alloc.task_states.items()}
-    return {name: (end.type, end.exit_code, end.signal) for name, end in ends.items() if end is not None}
-
-
-def _last_cause(alloc: Allocation, name: str) -> str:
-    """Why a task ended last."""
-    cause = alloc.task_states[name].cause
-    return cause.lines[0] if cause is not None else "it never ran"
-
-
-def cause_of(alloc: Allocation) -> str:
+def cause_of(job: Job | None, alloc: Allocation) -> str:
     """Why an allocation has failed or is unhealthy; "": its node has given no reason."""
-    states = sorted(alloc.task_states.items())
-    for name, state in states:
-        if state.failed and state.cause is not None:
-            return f"task {name!r}: {_last_cause(alloc, name)}"
-    verdicts = (
-        event for _, state in states for event in state.events if event.type == EventType.ALLOC_UNHEALTHY
-    )
-    return next((event.lines[0] for event in verdicts), "")
+    return _condition(job, alloc).explanation
 
 
-def why_unhealthy(allocs: Iterable[Allocation]) -> str:
-    """The first cause among these allocations, in brackets, or "" if none is known."""
-    oldest_first = sorted(allocs, key=lambda alloc: (alloc.create_index, alloc.name))
-    return next((f" ({cause})" for cause in map(cause_of, oldest_first) if cause), "")
+def why_unhealthy(job: Job | None, allocs: Iterable[Allocation]) -> str:
+    """The first cause among the unhealthy ones of these allocations, in brackets, or "" if none is known."""
+    unhealthy = (alloc for alloc in allocs if alloc.is_unhealthy)
+    oldest_first = sorted(unhealthy, key=lambda alloc: (alloc.create_index, alloc.name))
+    causes = (cause_of(job, alloc) for alloc in oldest_first)
+    return next((f" ({cause})" for cause in causes if cause), "")

@@ -27,7 +27,7 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.route_changes import successor_groups
 from daemon.scheduler.reconcile.reschedule import due_at_ns
-from daemon.server.controllers.deployments.fail_fast import fail_fast_reason, why_unhealthy
+from daemon.server.controllers.deployments.fail_fast import hopeless_allocs, why_unhealthy
 
 
 @dataclass(frozen=True)
@@ -62,7 +62,7 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
         _unreplaceable_failure(row, job, mine)
         or _fails_fast(row, job, mine)
         or _cannot_complete(row, job, mine)
-        or _deadline_failure(row, mine, now_ns)
+        or _deadline_failure(row, job, mine, now_ns)
     )
     if failed is not None:
         return failed
@@ -133,7 +133,9 @@ def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Alloca
         group = row.task_groups.get(alloc.task_group)
         if group is None or not _in_trouble(alloc) or _healthy(alloc):
             continue
-        what = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy{why_unhealthy([alloc])}"
+        what = (
+            f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy{why_unhealthy(job, [alloc])}"
+        )
         if not group.progress_deadline_ns:
             return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
         if alloc.desired_transition.reschedule:
@@ -147,14 +149,12 @@ def _unreplaceable_failure(row: Deployment, job: Job | None, allocs: list[Alloca
 
 def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
     """Tasks that fail in a way that waiting does not repair."""
-    known = {alloc.id: alloc for alloc in allocs}
-    for alloc in allocs:
-        group = row.task_groups.get(alloc.task_group)
-        if group is None or alloc.server_terminal or alloc.next_allocation:
-            continue
-        spec = job.group(alloc.task_group) if job is not None else None
-        if why := fail_fast_reason(alloc, spec, known, reverts=group.auto_revert):
-            return Fail(f"group {alloc.task_group!r}: {why}", group.auto_revert)
+    if job is None:
+        return None
+    reverting_groups = {name for name, group in row.task_groups.items() if group.auto_revert}
+    deployed = [alloc for alloc in allocs if alloc.task_group in row.task_groups]
+    for alloc, why in hopeless_allocs(job, deployed, reverting_groups):
+        return Fail(f"group {alloc.task_group!r}: {why}", alloc.task_group in reverting_groups)
     return None
 
 
@@ -183,13 +183,13 @@ def _cannot_complete(row: Deployment, job: Job | None, allocs: list[Allocation])
         return None
     alloc = failed[0]
     words = (
-        f"group {alloc.task_group!r}: allocation {alloc.id[:8]} has failed{why_unhealthy([alloc])}, "
+        f"group {alloc.task_group!r}: allocation {alloc.id[:8]} has failed{why_unhealthy(job, [alloc])}, "
         "and its reschedule policy allows no further replacement"
     )
     return Fail(words, any(row.task_groups[name].auto_revert for name in counts))
 
 
-def _deadline_failure(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
+def _deadline_failure(row: Deployment, job: Job | None, allocs: list[Allocation], now_ns: int) -> Fail | None:
     """The failure for the first progress deadline that has passed, if any."""
     if row.status != DeploymentStatus.RUNNING:
         return None
@@ -208,7 +208,7 @@ def _deadline_failure(row: Deployment, allocs: list[Allocation], now_ns: int) ->
     else:
         missing = f"{group.healthy_allocs} of {group.desired_total} allocations are healthy"
     words = f"group {name!r}: no progress within its progress_deadline of {seconds:g} s, {missing}"
-    words += why_unhealthy(alloc for alloc in allocs if alloc.task_group == name)
+    words += why_unhealthy(job, (alloc for alloc in allocs if alloc.task_group == name))
     return Fail(words, any(group.auto_revert for group in late.values()))
 
 

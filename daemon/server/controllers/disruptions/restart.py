@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from daemon.api.restarts import JobRestartRequest
-from daemon.health.availability import Assessor, Purpose, group_availability, unrouted_checked_services
+from daemon.health.availability import Assessor, Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import Wire, decode, encode
@@ -189,8 +189,8 @@ class Restart:
         return member.was_failing or self._is_serving(group, alloc)
 
     def _is_serving(self, group: TaskGroup, alloc: Allocation) -> bool:
-        if group.routed and unrouted_checked_services(group) and not alloc.is_canary:
-            # whether those checks count depends on the other instances
+        if group.routed and not alloc.is_canary:
+            # whether the checks of its other services count depends on the other instances
             availability = group_availability(self.state, self.job, group, Purpose.RESTART, self.now_ns)
             return availability.instances[alloc.id].is_serving
         return Assessor(self.state, self.job, group, Purpose.RESTART, self.now_ns).of(alloc).is_serving

@@ -16,16 +16,17 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from daemon.health.routing import is_last_resort
+from daemon.health.conditions import condition_of
 from daemon.model.addresses import host_port, parse_ip_without_zone
 from daemon.model.alloc import Allocation
+from daemon.model.condition import Cause, Condition, Phase
 from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.ingress import IngressReport, Transport, Upstream
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
 from daemon.model.route import PORT_PREFIX, Claim, Route, backend_name
 from daemon.model.route_changes import RouteChanges, covering_claim, with_former_protection
-from daemon.model.service import SUSPECTS_SINCE
+from daemon.model.service import SUSPECTS_SINCE, Service
 from daemon.state.state import State
 
 
@@ -43,6 +44,8 @@ class Backend(NamedTuple):
     suspects: tuple[Upstream, ...] = ()
     #: there are canaries that need another transport or path than these instances.
     omits_canaries: bool = False
+    #: the service in the job file.
+    service: Service | None = None
 
     @property
     def is_served(self) -> bool:
@@ -150,17 +153,13 @@ class _Instances:
                 for each in registered
                 if each.task == task and each.id.endswith(suffix) and each.may_work
             ]
-            if not registrations or (upstream := _upstream(state, alloc, group, label)) is None:
+            if not registrations or (upstream := upstream_of(state, alloc, group, label)) is None:
                 continue
             is_usable = is_node_reachable and registrations[0].is_usable
-            if (
-                is_usable
-                and not alloc.is_canary
-                and is_last_resort(state, version, group, alloc, registrations[0])
-            ):
+            if is_usable and not alloc.is_canary and _is_last_resort(condition_of(state, alloc, group)):
                 self._fallbacks.add(upstream)
             for route in service.routes:
-                kind = (_transport(job, group, route), route.strip_path)
+                kind = (transport_of(job, group, route), route.strip_path)
                 usable = self._upstreams[route.id].setdefault(kind, [])
                 if is_usable:
                     usable.append(upstream)
@@ -174,19 +173,32 @@ class _Instances:
         """
         route = claim.route
         kinds = self._upstreams[route.id]
-        declared = (_transport(version, version.group(claim.group), route), route.strip_path)
+        group = version.group(claim.group)
+        routed = group.routed if group is not None else ()
+        service = next((service for _, service, _ in routed if route in service.routes), None)
+        declared = (transport_of(version, group, route), route.strip_path)
         choices = []
         for transport, strip_path in (declared, *kinds):
             usable = sorted(kinds.get((transport, strip_path), ()))
             upstreams = tuple(upstream for upstream in usable if upstream not in self._fallbacks)
             fallbacks = tuple(upstream for upstream in usable if upstream in self._fallbacks)
             suspects = tuple(sorted(self._suspects[route.id, transport, strip_path]))
-            backend = Backend(claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects)
+            backend = Backend(
+                claim, transport, upstreams, fallbacks=fallbacks, suspects=suspects, service=service
+            )
             choices.append(backend.with_route(replace(route, strip_path=strip_path)))
         chosen = max(choices, key=_preference)
         as_declared = choices[0]
         has_canaries = any(upstream.is_canary for upstream in as_declared.upstreams)
         return chosen._replace(omits_canaries=has_canaries and chosen is not as_declared)
+
+
+def _is_last_resort(condition: Condition) -> bool:
+    """Whether a route avoids a usable instance while it has others, as when its check warns or its backend starts."""
+    if condition.phase is Phase.READY or condition.cause is Cause.OPTIONAL_CHECK:
+        return False
+    # a check that no route asks for takes no serving instance away
+    return not (condition.cause is Cause.UNROUTED_CHECK and condition.phase is Phase.FAILING)
 
 
 def _preference(backend: Backend) -> tuple[bool, bool, bool]:
@@ -320,7 +332,8 @@ def _handed_over(state: State, *rivals: Backend) -> Backend:
     return new.with_route(with_former_protection(new.claim.route, old.claim.route)).served_by(old)
 
 
-def _transport(job: Job, group: TaskGroup | None, route: Route) -> Transport:
+def transport_of(job: Job, group: TaskGroup | None, route: Route) -> Transport:
+    """How ingress nodes connect to the instances of a group."""
     if group is not None and group.has_own_network:
         return Transport(is_http2=route.protocol == "h2c", authority=MESH, server_name=backend_name(*job.key))
     return Transport(is_http2=route.protocol == "h2c")
@@ -341,13 +354,13 @@ def allocs_at(state: State, claim: Claim, addresses: set[str]) -> Iterator[str]:
         if alloc.terminal or version is None or (group := version.group(alloc.task_group)) is None:
             continue
         for _, _, label in group.routed:
-            upstream = _upstream(state, alloc, group, label)
+            upstream = upstream_of(state, alloc, group, label)
             if upstream is not None and host_port(upstream.address, upstream.port) in addresses:
                 yield alloc.id
                 break
 
 
-def _upstream(state: State, alloc: Allocation, group: TaskGroup, label: str) -> Upstream | None:
+def upstream_of(state: State, alloc: Allocation, group: TaskGroup, label: str) -> Upstream | None:
     """Where ingress nodes reach the allocation's port with this label; None if it has no usable address."""
     if group.has_own_network:
         label = PORT_PREFIX + label

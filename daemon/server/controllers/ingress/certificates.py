@@ -153,7 +153,7 @@ class CertificateController(Controller):
         }
         if served:
             own[DEFAULT_ID] = AUTHORITY
-        if any(frontend.transport.authority == MESH for frontend in self._routes.config.frontends):
+        if MESH in self._routes.authorities:
             own[CLIENT_ID] = MESH
         return own
 

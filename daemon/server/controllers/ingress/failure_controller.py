@@ -6,7 +6,7 @@ import logging
 from collections import defaultdict
 from collections.abc import Iterator
 
-from daemon.model.ingress import FailingRoutes, IngressReport, RouteFailure
+from daemon.model.ingress import FailingRoutes, RouteFailure
 from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import allocs_at, hanging_addresses
@@ -62,14 +62,11 @@ class RouteFailureController(Controller):
             await self._context.propose(FailingRoutesPut(time_ns=self._context.clock.now_ns(), rows=rows))
         return _INTERVAL_S
 
-    def _reports(self) -> list[IngressReport]:
-        return [report for node, report in self._routes.nodes() if report and self._routes.is_approved(node)]
-
     def _note_hanging_allocs(self) -> None:
         self._context.state.hanging_allocs = frozenset(self._hanging_allocs())
 
     def _hanging_allocs(self) -> Iterator[str]:
-        reports = self._reports()
+        reports = self._routes.approved_reports()
         for backend in self._routes.backends.values():
             addresses = hanging_addresses(backend, reports)
             # if ingress nodes blame all instances between them, the fault is in the network
@@ -81,12 +78,13 @@ class RouteFailureController(Controller):
         routes = self._routes
         state = self._context.state
         status = Status(state, routes, self._context.clock.wall_ns())
-        reports = self._reports()
+        reports = self._routes.approved_reports()
         # a job may be deployed before its ingress is set up, and a development agent may lack Caddy
         is_unserved = status.is_broken and bool(state.routes.settings.approved)
         suspects = set(stored_ids)
         for report in reports:
             suspects.update(id_ for id_, rate in report.error_rates.items() if rate.is_failing)
+            suspects.update(report.failed_probes)
         failures: defaultdict[JobKey, dict[str, RouteFailure]] = defaultdict(dict)
         for id_, backend in routes.backends.items():
             failure = routes.failure_of(backend, reports) if id_ in suspects else None

@@ -25,16 +25,21 @@ from daemon.model.connect import AUTHORITY as MESH
 from daemon.model.errors import InvalidInput
 from daemon.model.ingress import (
     DEFAULT_HOST,
+    PROBES_SINCE,
+    FirstProbe,
     Frontend,
     IngressConfig,
     IngressReport,
     KeyPair,
+    ProbeRequest,
     RouteFailure,
     Transport,
     Upstream,
+    probe_request,
 )
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.older.ingress import translated
 from daemon.model.route import ACME, CLUSTER, NO_TLS, TLS_MODES, Claim
 from daemon.rpc.address import parse_address
 from daemon.server.config import ServerConfig
@@ -42,6 +47,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controllers.base import Controller
 from daemon.server.controllers.ingress.backends import Backend, backends_of, by_route
 from daemon.server.controllers.ingress.failures import current_failure
+from daemon.server.controllers.ingress.first_probes import NewInstance, new_instances
 from daemon.server.controllers.subscriptions import Changed, Subscription, on_every_entry
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
@@ -67,6 +73,8 @@ class Served(NamedTuple):
     problem: str = ""
     #: where a variable's certificate is kept, so that a mistake in its renewal does not take it away.
     copy_id: str = ""
+    #: the certificate in its variable has expired.
+    has_expired_variable: bool = False
 
 
 class _Heard(NamedTuple):
@@ -120,10 +128,14 @@ class RouteController(Controller):
         self.on_config: Callable[[], None] = lambda: None
         #: called when a node reports other hanging instances than before.
         self.on_hanging: Callable[[], None] = lambda: None
+        #: called when there may be news about the first probes of instances.
+        self.on_probes: Callable[[], None] = lambda: None
         self.config = IngressConfig()
         self.config_version = ""
         self.pools: dict[str, tuple[Upstream, ...]] = {}
         self.suspected: tuple[str, ...] = ()
+        self.checks: dict[str, ProbeRequest] = {}
+        self.first_probes: tuple[FirstProbe, ...] = ()
         self.pools_version = ""
         #: by route.
         self.backends: dict[str, Backend] = {}
@@ -139,6 +151,7 @@ class RouteController(Controller):
 
     def reset(self) -> None:
         self._of_jobs: dict[tuple[str, str], list[Backend]] = {}
+        self.new_instances: dict[tuple[str, str], list[NewInstance]] = {}
         self._with_suspects: set[tuple[str, str]] = set()
         self._stale_jobs = set(self._context.state.routes.claims)
         self._is_config_stale = True
@@ -206,6 +219,8 @@ class RouteController(Controller):
             self.on_config()
         self._update_pools()
         self.changed.notify()
+        if self.new_instances:
+            self.on_probes()
 
     def _update_backends(self) -> None:
         """Derive the backends of the stale jobs again, and note whether the configuration must follow."""
@@ -213,14 +228,34 @@ class RouteController(Controller):
         for key in self._stale_jobs:
             job = state.job(*key)
             self._of_jobs.pop(key, None)
-            if job is not None and not job.stop and (backends := backends_of(state, job)):
-                self._of_jobs[key] = backends
+            self.new_instances.pop(key, None)
+            if job is None or job.stop or not (backends := backends_of(state, job)):
+                continue
+            self._of_jobs[key] = backends
+            if instances := new_instances(state, job):
+                self.new_instances[key] = instances
         self._stale_jobs.clear()
         self._with_suspects = self._of_jobs.keys() & state.services.silent.keys()
         before = _configured(self.backends)
         self.backends = by_route(state, chain(*self._of_jobs.values(), self._of_ui()))
         if _configured(self.backends) != before:
             self._is_config_stale = True
+        self._update_first_probes()
+
+    def _update_first_probes(self) -> None:
+        due = (
+            instance for instances in self.new_instances.values() for instance in instances if instance.is_due
+        )
+        authorities_before = self.authorities
+        self.first_probes = tuple(probe for instance in due for probe in instance.probes.values())
+        if self.authorities != authorities_before:
+            self._is_config_stale = True
+
+    @property
+    def authorities(self) -> set[str]:
+        """Those whose certificates the ingress nodes must verify. A new instance may be the first to have one."""
+        of_routes = {backend.transport.authority for backend in self.backends.values()}
+        return of_routes | {probe.transport.authority for probe in self.first_probes}
 
     def _update_pools(self) -> None:
         """Derive the upstreams of each pool, and which pools have only suspected instances."""
@@ -229,7 +264,12 @@ class RouteController(Controller):
         self.suspected = tuple(
             pool for pool, backend in by_pool.items() if backend.suspects and not backend.upstreams
         )
-        self.pools_version = _version((self.pools, self.suspected))
+        self.checks = {
+            pool: probe_request(backend.claim.route, backend.service)
+            for pool, backend in by_pool.items()
+            if backend.service is not None and backend.service.checks
+        }
+        self.pools_version = _version((self.pools, self.suspected, self.checks, self.first_probes))
 
     def _of_ui(self) -> list[Backend]:
         """The backend of the web UI, which the servers serve, if it has a route."""
@@ -268,7 +308,7 @@ class RouteController(Controller):
             )
         now_ns = self._context.clock.wall_ns()
         roots = {}
-        for name in sorted({frontend.transport.authority for frontend in frontends}):
+        for name in sorted(self.authorities):
             authority = state.table("authorities").get(name)
             if authority is not None:
                 roots[name] = "".join(root.certificate for root in authority.trusted(now_ns))
@@ -302,18 +342,20 @@ class RouteController(Controller):
         except InvalidInput as error:
             # a job that cannot read the variable must not get its copy either
             return Served(path, problem=f"variable {path}: {error.message}")
+        has_expired = False
         try:
             own = checked(items.get("certificate", ""), items.get("key", ""))
             if not own.covers(host):
                 raise InvalidInput(f"the certificate is not valid for {host}")
-            if own.expires_ns <= self._context.clock.wall_ns():
+            has_expired = own.expires_ns <= self._context.clock.wall_ns()
+            if has_expired:
                 raise InvalidInput("the certificate has expired")
             return Served(wanted=path, source=path, pair=own.pair, expires_ns=own.expires_ns, copy_id=copy_id)
         except InvalidInput as error:
             problem = f"variable {path}: {error.message}"
         copy = self._stored(copy_id)
         if copy.pair is None:
-            return Served(path, problem=problem)
+            return Served(path, problem=problem, has_expired_variable=has_expired)
         problem += "; the previous one stays in use"
         return Served(wanted=path, source=path, pair=copy.pair, expires_ns=copy.expires_ns, problem=problem)
 
@@ -321,18 +363,15 @@ class RouteController(Controller):
         """The best certificate that there is for a route: from its variable, from ACME, or from the cluster."""
         host = claim.route.host
         wanted = claim.route.tls
-        problem = ""
-        if wanted not in TLS_MODES:
-            served = self._from_variable(claim)
-            if served.pair is not None:
-                return served
-            problem = served.problem
+        served = Served(wanted) if wanted in TLS_MODES else self._from_variable(claim)
+        if served.pair is not None:
+            return served
         sources = (CLUSTER,) if wanted == CLUSTER else (ACME, CLUSTER)
         for source in sources:
             pair, expires_ns = self._stored(f"{source}/{host}")
             if pair is not None:
-                return Served(wanted, source, pair, expires_ns, problem)
-        return Served(wanted, problem=problem)
+                return served._replace(source=source, pair=pair, expires_ns=expires_ns)
+        return served
 
     def _credentials(self, claim: Claim) -> tuple[str, ...]:
         """The values of `Authorization` that a route accepts; none, and a problem, if its variable is wrong."""
@@ -372,9 +411,12 @@ class RouteController(Controller):
         """Whether the node may serve routes. The only node of a development agent needs no approval."""
         return self._server.dev or self._context.state.routes.is_approved(node)
 
-    def heard(self, node_id: str, report: IngressReport, wait_s: float) -> None:
+    def heard(self, node: Node, report: IngressReport, wait_s: float) -> None:
         """Keep the report of an ingress node, which sends its next one within `wait_s`."""
         now_s = self._context.clock.mono_s()
+        node_id = node.id
+        if node.feature_level < PROBES_SINCE:
+            report = translated(report)
         previous = self._reports.get(node_id)
         hanging_before = previous.report.hanging if previous is not None else {}
         self._reports[node_id] = _Heard(report, now_s + wait_s + _LATE_S)
@@ -384,18 +426,29 @@ class RouteController(Controller):
             self._behind[node_id] = _Outdated(now_s, report.version)
         if report.hanging != hanging_before:
             self.on_hanging()
+        self.on_probes()
 
     def failure_of(self, backend: Backend, reports: Sequence[IngressReport]) -> RouteFailure | None:
         """Whether the requests of a route keep failing. `reports`: those of the approved nodes."""
         claim = backend.claim
         row = self._context.state.table("failing_routes").get((claim.namespace, claim.job_id))
         stored = row.routes.get(claim.route.id) if row is not None else None
-        job = self._context.state.job(claim.namespace, claim.job_id)
-        deployment = self._context.state.latest_deployment(claim.namespace, claim.job_id)
-        is_deploying = deployment is not None and deployment.active
-        return current_failure(
-            backend, reports, stored, job.version if job else 0, is_deploying, self._context.clock.now_ns()
-        )
+        if not reports and self.is_new:
+            return stored
+        return current_failure(backend, reports, stored, self._context.clock.now_ns())
+
+    def approved_reports(self) -> list[IngressReport]:
+        return [report for node, report in self.nodes() if report and self.is_approved(node)]
+
+    def has_prober(self) -> bool:
+        """Whether an ingress node can probe new instances. One that has yet to find a new leader is expected to."""
+        if self._context.state.feature_level < PROBES_SINCE:
+            return False
+        for node, report in self.nodes():
+            is_working = self.is_new if report is None else not report.problem
+            if is_working and self.is_approved(node) and not node.lost and node.feature_level >= PROBES_SINCE:
+                return True
+        return False
 
     def is_stuck(self, node_id: str) -> bool:
         """Whether the node has kept an outdated configuration for longer than loading one takes."""

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 from daemon.api.ingress import CertificateStatus, IngressNode, RouteStatus
+from daemon.health.facts import some_names
 from daemon.health.job_health import Assessment
-from daemon.model.addresses import is_loopback
+from daemon.model.addresses import host_port, is_loopback
 from daemon.model.alert import Alert
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobPhase
-from daemon.model.ingress import CHALLENGE_PATH, REJECTED_CERTIFICATE, HostCertificate, IngressReport
+from daemon.model.ingress import CHALLENGE_PATH, PROBES_SINCE, HostCertificate, IngressReport, ProbeResult
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.route import ACME, NO_TLS, TLS_MODES, Claim, Route
-from daemon.server.controllers.ingress.backends import Backend, address_of, hanging_addresses
-from daemon.server.controllers.ingress.failures import error_share
+from daemon.server.controllers.ingress.backends import Backend, address_of
+from daemon.server.controllers.ingress.failures import error_share, failed_probes, hangs
 from daemon.server.controllers.ingress.routes import RouteController
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
@@ -28,6 +30,36 @@ _NO_NODE = "there is no ingress node; enable client.ingress on a node, and run `
 _NO_ACCOUNT = (
     "browsers will warn until an operator runs `encamp ingress acme`, or they trust `encamp ingress ca`"
 )
+#: what follows the name of an ingress node whose probes have failed. `{}`: the addresses of the instances.
+_PROBE_PROBLEMS = {
+    ProbeResult.UNREACHABLE: (
+        "cannot connect to {}; open the dynamic ports in the firewall, or, if that node is behind NAT, "
+        "let it advertise the address of a VPN"
+    ),
+    ProbeResult.REFUSED: "finds nothing that listens at {}; check the port and the address on which the task listens",
+    ProbeResult.CLOSED: (
+        "gets no response from {}, which closes the connection; check the port and the task's logs, or set "
+        "probe = false in the route if the task rejects OPTIONS requests"
+    ),
+    ProbeResult.TIMED_OUT: "gets no response from {}, which accepts the connection; see the task's logs",
+}
+
+
+class _FailedProbe(NamedTuple):
+    node_name: str
+    address: str
+    result: ProbeResult
+
+
+def _described(probes: list[_FailedProbe]) -> list[str]:
+    """One sentence about the probes that have ended like the first; none if there are none."""
+    if not probes:
+        return []
+    first = probes[0]
+    addresses = {probe.address for probe in probes if probe.result is first.result}
+    return [
+        f"ingress node {first.node_name} {_PROBE_PROBLEMS[first.result].format(some_names(list(addresses)))}"
+    ]
 
 
 def route_warnings(state: State, job: Job) -> Iterator[str]:
@@ -69,6 +101,8 @@ class Status:
         self._now_ns = now_ns
         known = routes.nodes()
         self.nodes = sorted((self._node(node, report) for node, report in known), key=lambda node: node.name)
+        self._lost = {node.id for node, _ in known if node.lost}
+        self._older = {node.name for node, report in known if report and node.feature_level < PROBES_SINCE}
         self._public_ports = {node.id: report.public_ports for node, report in known if report}
         self._reports = [(node.name, report) for node, report in known if report and routes.is_approved(node)]
 
@@ -117,7 +151,7 @@ class Status:
             renewal_period_ns = row.expires_ns - row.renew_ns
             if not problem and row.chain and left_ns < renewal_period_ns // 2:
                 problem = "its renewal is overdue; see `encamp ingress status`"
-        elif served.wanted == ACME and served.source != ACME:
+        elif self._lacks_account(host):
             problem = _NO_ACCOUNT
         elif not problem and (served.source == ACME or is_from_variable):
             if left_ns < 0:
@@ -130,6 +164,11 @@ class Status:
             problem=problem,
             next_attempt=next_ns // NS_PER_S,
         )
+
+    def _lacks_account(self, host: str) -> bool:
+        """Whether the host name waits for an ACME account, which the operator may not want."""
+        served = self._routes.served[host]
+        return served.wanted == ACME and served.source != ACME and self._view.settings.acme is None
 
     def route(self, backend: Backend) -> RouteStatus:
         """The status of one route, with all its problems, the worst first."""
@@ -199,6 +238,7 @@ class Status:
         ]
         problems += self._unreachable(backend)
         problems += self._hanging(backend)
+        problems += _described(self._failed_first_probes(backend, needs_response=True))
         problems += self._without_effect(backend)
         return problems
 
@@ -231,6 +271,9 @@ class Status:
             for name, report in self._reports:
                 if report.public_ports is None:  # only nodes of version 0.4 omit them
                     yield f"ingress node {name} ignores sticky and redirect_http; upgrade it"
+        if route.has_limits:
+            for name in sorted(self._older):
+                yield f"ingress node {name} ignores the route's timeout, limits and probe setting; upgrade it"
         if f"{route.path}/" == CHALLENGE_PATH and self._view.settings.acme is not None:
             others = (backend.claim.route for backend in self._routes.backends.values())
             if any(other.host == route.host and other.tls == ACME for other in others):
@@ -238,8 +281,13 @@ class Status:
 
     def _hanging(self, backend: Backend) -> list[str]:
         claim = backend.claim
-        reported = hanging_addresses(backend, (report for _, report in self._reports))
-        if not reported:
+        reported = {
+            address
+            for _, report in self._reports
+            for address, result in failed_probes(backend, report).items()
+            if result is ProbeResult.TIMED_OUT
+        }
+        if not reported or hangs(backend, [report for _, report in self._reports]):
             return []
         return [
             f"{len(reported)} of {len(backend.upstreams)} instances pass their checks but respond to no request "
@@ -255,7 +303,6 @@ class Status:
 
     def _unreachable(self, backend: Backend) -> list[str]:
         """Why some ingress nodes cannot reach the route's instances; at most one problem."""
-        id_ = backend.claim.route.id
         loopback_nodes = {
             each.node_id for each in backend.upstreams if each.node_id and is_loopback(each.address)
         }
@@ -263,13 +310,26 @@ class Status:
         # an ingress node reaches a loopback address only if it is its own
         if any(loopback_nodes - {node_id} for node_id in working_ids):
             return ["an instance has a loopback address, which the other ingress nodes cannot reach"]
-        names = [
-            name
-            for name, each in self._reports
-            if id_ in each.failing and "dial tcp" in each.errors.get(id_, "")
-        ]
-        text = f"{', '.join(names)} cannot connect to its healthy instances; open the dynamic ports in the firewall"
-        return [text] if names and backend.upstreams else []
+        results = self._failed_first_probes(backend, needs_response=False)
+        for name, report in self._reports:
+            results += [_FailedProbe(name, *probe) for probe in failed_probes(backend, report).items()]
+        unconnected = (ProbeResult.UNREACHABLE, ProbeResult.REFUSED)
+        return _described([probe for probe in results if probe.result in unconnected])
+
+    def _failed_first_probes(self, backend: Backend, *, needs_response: bool) -> list[_FailedProbe]:
+        """Those of the route's new instances that are not ready without a response, or of the others."""
+        claim = backend.claim
+        results = []
+        for instance in self._routes.new_instances.get((claim.namespace, claim.job_id), ()):
+            probe = instance.probes.get(claim.route.id)
+            if probe is None or instance.needs_response != needs_response:
+                continue
+            address = host_port(probe.instance.address, probe.instance.port)
+            for name, report in self._reports:
+                result = report.first_probes.get(probe.id)
+                if result is not None and result is not ProbeResult.RESPONDED:
+                    results.append(_FailedProbe(name, address, result))
+        return results
 
     def alerts(self, healths: Mapping[JobKey, Assessment]) -> Iterator[Alert]:
         """The alerts about ingress nodes, routes and certificates."""
@@ -284,9 +344,7 @@ class Status:
         if backends and not self._routes.is_new and not approved:
             yield Alert(id="cluster/ingress", summary=_NO_NODE, critical=True)
         for node in approved:
-            # `_node` describes a lost node as "it is <status>"
-            is_lost = node.problem.startswith("it is ")
-            if backends and node.problem and not is_lost:
+            if backends and node.problem and node.id not in self._lost:
                 yield Alert(
                     id=f"node/{node.name}/ingress",
                     summary=f"ingress node {node.name}: {node.problem}",
@@ -320,7 +378,7 @@ class Status:
     def _certificate_alerts(self) -> Iterator[Alert]:
         claims = {backend.claim.route.host: backend.claim for backend in self._routes.backends.values()}
         for host, served in self._routes.served.items():
-            if (problem := self._certificate(host).problem) not in ("", _NO_ACCOUNT):
+            if not self._lacks_account(host) and (problem := self._certificate(host).problem):
                 expired = " has expired" if 0 < served.expires_ns < self._now_ns else ""
                 is_critical = served.source != served.wanted or served.expires_ns < self._now_ns + 3 * _DAY_NS
                 summary = f"the certificate of {host}{expired}: {problem}"
@@ -357,12 +415,12 @@ class Status:
             return ""
         served = self._routes.served[route.host]
         uses_fallback = served.source != served.wanted and bool(served.problem)
-        if 0 < served.expires_ns < self._now_ns or (uses_fallback and "has expired" in served.problem):
+        if 0 < served.expires_ns < self._now_ns or (uses_fallback and served.has_expired_variable):
             return "has an expired certificate"
         if uses_fallback and served.source != ACME:
             return "lacks its own certificate, so clients reject it"
         for name, report in self._reports:
-            if report.errors.get(route.id) == REJECTED_CERTIFICATE:
+            if route.id in report.rejected_certificates:
                 return f"has a certificate that the Caddy of {name} cannot use"
         return ""
 

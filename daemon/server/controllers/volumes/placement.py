@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
 from daemon.model.scopes import DEFAULT
 from daemon.model.volume import (
@@ -81,8 +80,7 @@ def is_current(state: State, node_id: str) -> bool:
     That level adds paused backups, snapshots that name their cluster, and identities of directories.
     """
     node = state.node(node_id)
-    level = node.attributes.get(ATTRIBUTE, "") if node is not None else ""
-    return level.isdecimal() and min(int(level), state.feature_level) >= PAUSES_SINCE
+    return node is not None and min(node.feature_level, state.feature_level) >= PAUSES_SINCE
 
 
 def lacks_identity(state: State, volume: DynamicVolume) -> bool:
@@ -182,8 +180,7 @@ def out_of_reach(state: State, volume: DynamicVolume) -> str:
 
 def too_old(node: Node | None) -> str:
     """Why a node cannot take part in an operation; "" when it can."""
-    old_levels = [str(level) for level in range(OPERATIONS_SINCE)]
-    is_old = node is not None and node.attributes.get(ATTRIBUTE, "1") in old_levels
+    is_old = node is not None and node.feature_level < OPERATIONS_SINCE
     return "the node's agent is older than version 0.4; upgrade it" if is_old else ""
 
 

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
-from daemon.health.transitions import was_paused
+from daemon.health.conditions import condition_of, is_paused
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
-from daemon.model.alloc import STOPPED_FOR_VOLUME, Allocation
+from daemon.model.alloc import Allocation
 from daemon.model.backup import AGENT_RESTARTED
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
@@ -19,6 +19,7 @@ from daemon.model.enums import JobType, NodeStatus, TaskStateName
 from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
+from daemon.model.stops import StopReason
 from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step
 from daemon.server.controllers.volumes.placement import is_current
 from daemon.state.job_index import JobKey
@@ -142,11 +143,11 @@ def _absent_replicas(state: State, job: Job, group: TaskGroup, budget: Budget, n
         history[_replica(job, alloc)].append(alloc)
     absent = set()
     for replica, (*earlier, newest) in history.items():
-        was_stopped = bool(earlier) and earlier[-1].desired_description == STOPPED_FOR_VOLUME
+        was_stopped = bool(earlier) and earlier[-1].stop_reason is StopReason.VOLUME
         is_judged = newest.is_healthy or newest.is_unhealthy
         is_returning = was_stopped and not is_judged and budget.status(newest) in _RETURNING
-        is_paused = not newest.terminal and _is_paused(state, job, group, newest, budget)
-        if is_returning or is_paused or waits_for_volume(state, job, group, newest, now_ns):
+        is_in_pause = not newest.terminal and _is_paused(state, job, group, newest, budget)
+        if is_returning or is_in_pause or waits_for_volume(state, job, group, newest, now_ns):
             absent.add(replica)
     return absent
 
@@ -156,7 +157,7 @@ def _is_paused(state: State, job: Job, group: TaskGroup, alloc: Allocation, budg
     for _, volume in state.volumes.asked_for(job, group, alloc.node_id, alloc.index):
         if volume.is_offline or volume.step is Step.PAUSED_BACKUP:
             return True
-    return budget.status(alloc) in _RETURNING and was_paused(state.alloc(alloc.id) or alloc)
+    return budget.status(alloc) in _RETURNING and is_paused(condition_of(state, alloc, group))
 
 
 def _replica(job: Job, alloc: Allocation) -> str:

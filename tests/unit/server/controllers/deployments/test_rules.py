@@ -154,10 +154,8 @@ def crashed(
     )
     state = TaskState(failed=failed, restarts=restarts, events=(end,))
     status = ClientStatus.FAILED if failed else ClientStatus.RUNNING
-    return alloc(
-        number, False if failed else None, client_status=status, task_states={"t": state},
-        previous_allocation=f"a{number - 1}", **facts,
-    )  # fmt: skip
+    made = alloc(number, False if failed else None, client_status=status, task_states={"t": state}, **facts)
+    return replace(made, name="web.g[0]")
 
 
 def once_healthy(failed):
@@ -173,12 +171,12 @@ REPLACED = {"next_allocation": "x"}
         (True, [crashed(0, restarts=2)], "'t' of allocation a0 has used up its restarts: Exit Code: 1"),
         (False, [crashed(0, restarts=2)], ""),
         (True, [crashed(0)], ""),
-        (True, [crashed(0, **REPLACED), crashed(1)], "2 allocations in a row failed in the same way"),
+        (True, [crashed(0, **REPLACED), crashed(1)], "2 allocations failed in the same way"),
         (True, [crashed(0, 7, **REPLACED), crashed(1)], ""),
         (False, [crashed(0, **REPLACED), crashed(1)], ""),
-        (False, [crashed(0, **REPLACED), crashed(1, **REPLACED), crashed(2)], "3 allocations in a row"),
+        (False, [crashed(0, **REPLACED), crashed(1, **REPLACED), crashed(2)], "3 allocations failed"),
         (True, [once_healthy(crashed(0, restarts=2))], ""),
-        (True, [once_healthy(crashed(0, **REPLACED)), once_healthy(crashed(1))], "2 allocations in a row"),
+        (True, [once_healthy(crashed(0, **REPLACED)), once_healthy(crashed(1))], "2 allocations failed"),
         # its policy is to wait and go on: it counts when it has to wait
         (True, [crashed(0, restarts=3, failed=False)], "has used up its restarts"),
         (True, [crashed(0, restarts=2, failed=False)], ""),

@@ -7,7 +7,7 @@ import pytest
 from daemon.aio.scope import Scope
 from daemon.ingress.outliers import Outliers
 from daemon.ingress.table import Table
-from daemon.model.ingress import Frontend, IngressConfig, Upstream
+from daemon.model.ingress import Frontend, IngressConfig, ProbeResult, Upstream
 from daemon.model.route import Route
 
 A, B = Upstream("10.0.0.1", 1), Upstream("10.0.0.2", 2)
@@ -18,19 +18,20 @@ class World:
     def __init__(self, scope):
         self.serve(A, B)
         self.silent = set()
+        self.failure = ProbeResult.TIMED_OUT
         self.probes = 0
         self.outliers = Outliers(scope, lambda: self.table, self.probe)
 
-    def serve(self, *instances, sticky=""):
-        frontend = Frontend(route=Route(host="a.com", sticky=sticky), pool="p")
+    def serve(self, *instances, **settings):
+        frontend = Frontend(route=Route(host="a.com", **settings), pool="p")
         self.table = Table(config=IngressConfig(frontends=(frontend,)), pools={"p": instances})
 
     async def probe(self, instance, *_):
         self.probes += 1
         if instance in self.silent:
             await asyncio.sleep(10)
-            return False
-        return True
+            return self.failure
+        return ProbeResult.RESPONDED
 
     async def ejected_after(self, seconds, **seen):
         names = {
@@ -62,6 +63,33 @@ async def test_a_silent_instance_is_ejected_reported_and_taken_back(world, sympt
 async def test_nothing_is_ejected_if_no_instance_responds_to_probes(world):
     world.silent = {A, B}
     assert not await world.ejected_after(60, busy=[A, B])
+    assert world.outliers.failed_probes() == {"a.com": {"10.0.0.1:1": "timed-out", "10.0.0.2:2": "timed-out"}}
+
+
+@pytest.mark.parametrize("result", [ProbeResult.TIMED_OUT, ProbeResult.REFUSED, ProbeResult.UNREACHABLE])
+async def test_one_request_suffices_to_report_the_only_instance_until_it_responds(world, result):
+    world.serve(A)
+    world.silent, world.failure = {A}, result
+    await world.ejected_after(2, busy=[A])
+    assert not world.outliers.failed_probes()
+    await world.ejected_after(31)
+    assert world.outliers.failed_probes() == {"a.com": {"10.0.0.1:1": result}}
+    world.silent = set()
+    await world.ejected_after(12)
+    assert not world.outliers.failed_probes()
+
+
+async def test_an_instance_that_closes_the_connections_of_probes_does_not_hang(world):
+    world.serve(A)
+    world.silent, world.failure = {A}, ProbeResult.CLOSED
+    await world.ejected_after(60, busy=[A])
+    assert not world.outliers.failed_probes()
+
+
+async def test_a_route_can_do_without_probes(world):
+    world.serve(A, B, probe=False)
+    await world.ejected_after(60, busy=[A], abandoned=[B])
+    assert not world.probes
 
 
 async def test_working_instances_get_no_probes_and_long_polls_few(world):
@@ -95,6 +123,7 @@ async def test_an_instance_that_responds_only_to_probes_is_ejected_for_longer_an
     await world.ejected_after(1, abandoned=[A])
     assert await world.ejected_after(55) == {A}
     assert world.outliers.hanging()
+    assert not world.outliers.failed_probes(), "clients that leave raise no alert"
     assert not await world.ejected_after(6, responded=[A])
     assert not world.outliers.hanging()
 

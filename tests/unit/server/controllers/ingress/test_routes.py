@@ -15,12 +15,12 @@ from daemon.jobspec.parse import parse_job
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.model.ingress import REJECTED_CERTIFICATE, AcmeSettings, ErrorRate, IngressReport
+from daemon.model.ingress import AcmeSettings, ErrorRate, IngressReport, ProbeResult
 from daemon.model.job import UpdateStrategy
 from daemon.model.resources import Network, Port
 from daemon.model.route import Route
 from daemon.model.scopes import Namespace
-from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.service import Check, Health, Service, ServiceInstance
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Caller
 from daemon.server.authorities import signing
@@ -113,15 +113,21 @@ class Cluster(Kit):
 
 
 @pytest.fixture
-async def kit():
+async def kit(request):
     kit = await Cluster().start()
-    kit.edge = await kit.node(attributes={"encamp.feature_level": "4", "kernel.name": "linux"})
+    kit.edge = await kit.node(
+        attributes={"encamp.feature_level": getattr(request, "param", "4"), "kernel.name": "linux"}
+    )
     await kit.do(api.INGRESS_APPROVE, id=kit.edge.id)
     await kit.do(api.NAMESPACE_PUT, spec=Namespace(name="rival"))
     following = asyncio.create_task(kit.follow())
     yield kit
     following.cancel()
     await kit.close()
+
+
+#: the ingress node has this version. Otherwise it has 0.4.
+upgraded = pytest.mark.parametrize("kit", ["6"], indirect=True)
 
 
 async def test_bad_routes_are_refused(kit):
@@ -148,6 +154,10 @@ async def test_bad_routes_are_refused(kit):
         "basic_auth": ("ann:secret",),
         "canary_percent": (-1, 101),
         "sticky": ("true", "{env.X}"),
+        "max_error_percent": (0, 101),
+        "error_statuses": [(status,) for status in ("40", "4x", "600", "101", "403 ", "{env.X}")],
+        "max_latency_ns": (-1,),
+        "response_timeout_ns": (-1,),
     }.items():
         for value in values:
             with pytest.raises(InvalidInput, match="route"):
@@ -306,8 +316,9 @@ async def test_a_hanging_instance_is_an_alert_until_it_is_gone(kit):
     await kit.serve(*kit.live("shop"))
     await kit.route(30)
     ((instance,),) = (await kit.watch()).pools.values()
-    for port, expected in ((instance.port, [f"route/{HOST}/hanging"]), (1, [])):
+    for port, expected in ((instance.port, ["job/default/shop", f"route/{HOST}/errors"]), (1, [])):
         await kit.watch(report=IngressReport(hanging={HOST: (f"{instance.address}:{port}",)}))
+        await asyncio.sleep(2)
         assert [alert.id for alert in (await kit.do(api.ALERT_LIST)).alerts] == expected
 
 
@@ -361,13 +372,14 @@ def test_an_empty_restriction_causes_a_warning():
     assert "keeps no client out" in str(parse_job(routed(route="allow = []")).diagnostics)
 
 
+@upgraded
 async def test_a_firewall_and_a_missing_ingress_node_are_alerts(kit):
-    await kit.run_and_settle(job(tls="none"))
+    await kit.run_and_settle(job(tls="none", probe=False))
     await kit.serve(*kit.live("shop"))
     await kit.route(30)
-    await kit.watch(
-        report=IngressReport(failing=(HOST,), errors={HOST: "dial tcp 10.0.0.1:20000: i/o timeout"})
-    )
+    ((instance,),) = (await kit.watch()).pools.values()
+    results = {f"{instance.address}:{instance.port}": ProbeResult.UNREACHABLE}
+    await kit.watch(report=IngressReport(failed_probes={HOST: results}))
     assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [f"route/{HOST}/unreachable"]
     await kit.do(api.INGRESS_APPROVE, id=kit.edge.id, revoke=True)
     assert [each.id for each in (await kit.do(api.ALERT_LIST)).alerts] == [
@@ -407,14 +419,10 @@ async def test_all_views_show_a_route_whose_requests_fail(kit, errors, route, he
     assert f"{errors}% of the requests" in (await kit.do(api.JOB_WHY, id="shop")).headline
     alerts = {each.id: each.critical for each in (await kit.do(api.ALERT_LIST)).alerts}
     assert alerts == dict.fromkeys(["job/default/shop", f"route/{HOST}/errors"], errors == 100)
-    # as after a restart of the ingress node's agent, which has seen no request since
-    await kit.watch(report=report)
-    assert (await kit.route(100)).status == route
     follower = State.restore(kit.server.context.state.snapshot().pieces())
     assert HealthIndex(follower, time_ns).jobs()["default", "shop"].health == health
-    await kit.watch(report=replace(report, error_rates={HOST: ErrorRate(requests=3)}))
-    assert (await kit.route(2)).status == route, "only a scanner has got its 404"
-    await kit.watch(report=replace(report, error_rates={HOST: ErrorRate(requests=3, has_success=True)}))
+    # the node has no fresh evidence any more
+    await kit.watch(report=report)
     assert (await kit.route(2)).status == "ready"
     assert (await kit.do(api.JOB_LIST)).jobs[0].health == "healthy"
 
@@ -467,32 +475,48 @@ async def test_a_certificate_that_expires_and_purged_passwords_are_alerts(kit):
     assert (await kit.do(api.JOB_GET, id="shop")).health == "degraded"
 
 
-async def test_a_new_instance_ends_the_failure_of_a_route_only_with_a_new_version(kit):
-    async def health_with_next_instance(name="web"):
-        await asyncio.sleep(2)
-        await kit.end_stopped()
-        await asyncio.sleep(2)
-        await kit.serve(*kit.live("shop"), name)
-        await kit.route(30)
-        return (await kit.do(api.JOB_GET, id="shop")).health
+@pytest.mark.parametrize("guess", ["hangs", "is_stale"])
+async def test_the_guesses_of_an_older_ingress_node_raise_no_alert(kit, guess):
+    await kit.run_and_settle(job(tls="none"))
+    await kit.serve(*kit.live("shop"))
+    await kit.route(30)
+    rate = ErrorRate(requests=3, errors=3, is_failing=True, **{guess: True})
+    await kit.watch(report=IngressReport(version=(await kit.news()).config_version, error_rates={HOST: rate}))
+    assert (await kit.route(2)).status == "ready"
+    assert not (await kit.do(api.ALERT_LIST)).alerts
 
-    await kit.run(job(tls="none"))
-    assert await health_with_next_instance() == "healthy"
-    report = IngressReport(version=(await kit.news()).config_version)
-    await kit.watch(
-        report=replace(report, error_rates={HOST: ErrorRate(requests=9, errors=9, is_failing=True)})
+
+def http_check(**fields):
+    return Check(
+        **{"name": "c", "type": "http", "path": "/up", "interval_ns": 10**9, "timeout_ns": 10**9} | fields
     )
-    await kit.route(2)
-    await kit.watch(report=report)
-    await kit.do(api.ALLOC_STOP, id=kit.live("shop")[0].id)
-    assert await health_with_next_instance() == "unhealthy"
-    await kit.run(job(tls="none", name="still-broken"))
-    await asyncio.sleep(2)
-    await kit.end_stopped()
-    await kit.route(5)
-    assert (await kit.do(api.JOB_GET, id="shop")).health == "unhealthy", "a submission proves nothing"
-    await kit.run(job(tls="none", name="fixed"))
-    assert await health_with_next_instance("fixed") == "healthy"
+
+
+@upgraded
+@pytest.mark.parametrize(
+    ("route", "check", "expected"),
+    [
+        ({}, None, "OPTIONS /"),
+        ({"path": "/api"}, None, "OPTIONS /api"),
+        ({"path": "/api", "strip_path": True}, None, "OPTIONS /"),
+        ({"path": "/cron", "allow": ("10.0.0.0/8",)}, None, "OPTIONS *"),
+        ({}, http_check(), "GET /up"),
+        ({}, http_check(method="POST"), "OPTIONS /"),
+        ({}, http_check(path="/${NOMAD_ALLOC_ID}"), "OPTIONS /"),
+        ({}, http_check(port_label="8081"), "OPTIONS /"),
+        ({"protocol": "h2c"}, None, ""),
+        ({"probe": False}, None, ""),
+    ],
+)
+async def test_a_probe_is_the_declared_check_or_options(kit, route, check, expected):
+    await kit.news()
+    shop = job(tls="none", **route)
+    [group] = shop.task_groups
+    service = replace(group.services[0], checks=(check,) if check else ())
+    await kit.run_and_settle(replace(shop, task_groups=(replace(group, services=(service,)),)))
+    await kit.serve(*kit.live("shop"))
+    probes = (await kit.news()).first_probes
+    assert " ".join(f"{probe.request.method} {probe.request.target}" for probe in probes) == expected
 
 
 async def serve_own_certificate(kit):
@@ -545,5 +569,6 @@ async def test_a_certificate_that_one_caddy_rejects_is_an_alert(kit):
     await kit.run_and_settle(job(tls="cluster"))
     await kit.serve(*kit.live("shop"))
     await kit.route(30)
-    await kit.watch(report=IngressReport(errors={HOST: REJECTED_CERTIFICATE}))
+    rejection = "Caddy rejects the certificate; replace it with one from another tool"
+    await kit.watch(report=IngressReport(errors={HOST: rejection}))
     assert "cannot use" in str((await kit.do(api.ALERT_LIST)).alerts)

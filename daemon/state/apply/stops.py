@@ -1,0 +1,62 @@
+"""Apply: records why an allocation stops and until when its instance may be absent, and passes that on. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.model import absence
+from daemon.model.alloc import Allocation
+from daemon.model.job import TaskGroup
+from daemon.model.older.conditions import rough_condition
+from daemon.model.stops import RECORDS_SINCE, StopReason, StopRecord
+from daemon.state.apply.draft import Draft
+
+#: shared, because a job that is stopped may have a million allocations.
+_WITHOUT_DEADLINE = {reason: StopRecord(reason=reason) for reason in StopReason}
+
+
+def stop_record(draft: Draft, alloc: Allocation, reason: StopReason | None) -> StopRecord | None:
+    """The record for an allocation that this entry stops."""
+    if reason is None or draft.tables.feature_level < RECORDS_SINCE:
+        return None
+    group = _group_of(draft, alloc) if reason.is_planned_work and not alloc.client_terminal else None
+    if group is None:
+        return _WITHOUT_DEADLINE[reason]
+    condition = alloc.condition or rough_condition(alloc, draft.tables.services.of_alloc(alloc.id))
+    has_stalled = draft.time_ns >= absence.stalled_at_ns(alloc, condition, is_urgent=True)
+    earlier_deadline_ns = 0 if has_stalled else absence.excused_until_ns(alloc, condition, group)
+    until_ns = condition.absence_deadline_ns(
+        draft.time_ns + absence.absence_limit_ns(group), earlier_deadline_ns
+    )
+    return StopRecord(
+        reason=reason,
+        until_ns=until_ns,
+        usual_start_ns=absence.usual_start_ns(alloc, condition),
+        started_at_ns=absence.started_at_ns(alloc, condition),
+    )
+
+
+def inherited_stop(predecessor: Allocation, successor: Allocation) -> StopRecord | None:
+    """The successor's `predecessor_stop`."""
+    stop = predecessor.stop
+    if stop is None or not stop.until_ns:
+        return None
+    if successor.job_version == predecessor.job_version:
+        return stop
+    # another version may need more time to start
+    return StopRecord(reason=stop.reason, until_ns=stop.until_ns)
+
+
+def pass_on_stop(draft: Draft, stopped: Allocation) -> None:
+    """Give the record of an allocation that has just been stopped to its successor, if that is placed already."""
+    if stopped.stop is None or not stopped.stop.until_ns or not stopped.next_allocation:
+        return
+    successor = draft.tables.allocs.bare(stopped.next_allocation)
+    if successor is not None:
+        inherited = inherited_stop(stopped, successor)
+        draft.put_alloc(successor, replace(successor, predecessor_stop=inherited, modify_index=draft.index))
+
+
+def _group_of(draft: Draft, alloc: Allocation) -> TaskGroup | None:
+    job = draft.tables.jobs.get((alloc.namespace, alloc.job_id))
+    return job.group(alloc.task_group) if job is not None else None
