@@ -58,6 +58,16 @@ class TaskNotFound(DriverError):
     """The driver does not know this task: it never started here, or it was destroyed or lost."""
 
 
+class Stranded(DriverError):
+    """No process of the task runs, but its engine does not respond. Only built-in drivers can raise it.
+
+    From `wait`: how the task has ended is not known yet. From `destroy`: the driver finishes when the engine is back.
+    """
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, recoverable=True)
+
+
 class ConfigError(Exception):
     """A driver's task or plugin configuration is wrong. `problems`: (path inside config, message)."""
 

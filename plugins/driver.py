@@ -20,6 +20,7 @@ from plugins.common import ConfigError as ConfigError
 from plugins.common import DriverError as DriverError
 from plugins.common import ExitResult as ExitResult
 from plugins.common import LogConfig as LogConfig
+from plugins.common import Stranded as Stranded
 from plugins.common import TaskNotFound as TaskNotFound
 
 if TYPE_CHECKING:
@@ -155,6 +156,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     kill_signal, kill_timeout_s: the job's, for an engine that stops its containers by itself.
     resumes: the handle of the attempt that a backup or restore has paused. This one should run the same image.
         With `docker` and `podman`, that attempt is destroyed only after this start.
+    is_first_start: no earlier agent has called `start` with this id.
     """
 
     id: str
@@ -184,6 +186,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     resumes: TaskHandle | None = None
     kill_signal: str = ""
     kill_timeout_s: int = 0
+    is_first_start: bool = False
 
     @property
     def network_namespace(self) -> str:

@@ -45,11 +45,13 @@ from plugins.docker_driver.grants import GRANTS_ATTRIBUTE, grants_of
 from plugins.docker_driver.host_paths import IDENTITIES_ATTRIBUTE, Identities
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
+from plugins.docker_driver.leftovers import Leftovers
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.pins import Pins
+from plugins.docker_driver.process import process_of
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import Address, EngineDown, EngineError, default_endpoint
-from plugins.docker_driver.tracked import HandleState, Tracked, encode_state
+from plugins.docker_driver.tracked import VERDICT_S, HandleState, Tracked, encode_state
 from plugins.docker_driver.units import duration_s, split_image
 from plugins.docker_driver.visibility import why_hidden
 from plugins.driver import (
@@ -62,6 +64,7 @@ from plugins.driver import (
     ExecIO,
     ExitResult,
     Fingerprint,
+    Stranded,
     TaskConfig,
     TaskHandle,
     TaskNotFound,
@@ -135,6 +138,7 @@ class DockerDriver(Driver):
             self.logger,
             tidy=self.launcher.tidy,
         )
+        self._leftovers = Leftovers(context.data_dir / "leftovers", self._remove, self.logger)
         self._seen_engine = False
         self._engine_id = ""
         self._can_mount = False
@@ -178,6 +182,7 @@ class DockerDriver(Driver):
             self._seen_engine = True
             self.images.schedule_unused()
         self._dangling.begin()
+        self._leftovers.remove_soon()
         # once, because Podman makes up an id for each response
         found[ENGINE_ATTRIBUTE] = self._engine_id = self._engine_id or engine_id(info)
         if root := info.get("DockerRootDir"):
@@ -226,7 +231,7 @@ class DockerDriver(Driver):
         if known is not None:
             return self._handle(task.id, known.state)
         name = container_name(task.id)
-        found = await self.launcher.left_over(name, task.id)
+        found = await self._begin_start(name, task)
         image_id = str(found["Image"]) if found else await self.launcher.image(task, config)
         self.images.hold(image_id, task.id)
         self._starting.add(task.id)
@@ -252,10 +257,24 @@ class DockerDriver(Driver):
             port=port,
             pid=pid,
             joined=joins_allocation(task, config),
+            process=process_of(container_id, pid),
         )
         self._track(task.id, state)
         self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
+
+    async def _begin_start(self, name: str, task: TaskConfig) -> dict[str, Any] | None:
+        """Remove what must not run beside the task. Returns the container that an interrupted start has started."""
+        try:
+            await self._leftovers.remove_all()
+            interrupted = await self.launcher.left_over(name, task.id)
+        except EngineDown:
+            if task.is_first_start:
+                # nothing was created, which `destroy` could not find out without the engine
+                await self._leftovers.add(task.id)
+            raise
+        await self._leftovers.discard(task.id)
+        return interrupted
 
     async def _network_facts(self, container_id: str) -> tuple[str, int, int]:
         """The `ip`, `port` and `pid` of its handle. They are empty if the container has ended already."""
@@ -352,8 +371,8 @@ class DockerDriver(Driver):
         self._track(handle.task_id, state)
 
     async def wait(self, task_id: str) -> ExitResult:
-        """Wait for the container's end and for its output to be written."""
-        return await self._tracked(task_id).wait()
+        """Wait for the container's end and for its output to be written. Raises: Stranded."""
+        return await self._tracked(task_id).wait_while_engine_can_tell()
 
     async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
         """Signal, wait, kill. An empty signal means the image's own stop signal."""
@@ -361,7 +380,7 @@ class DockerDriver(Driver):
         if tracked is None:
             await self._stop_orphan(task_id, signal, timeout_s)
             return
-        if tracked.ended is not None:
+        if tracked.ended is not None or await tracked.why_stranded():
             return
         container = tracked.state.container_id
         tracked.needs_events = False
@@ -428,10 +447,34 @@ class DockerDriver(Driver):
         return False
 
     async def destroy(self, task_id: str) -> None:
-        """Remove the container with its anonymous volumes, and what this driver keeps about it."""
+        """Remove the container with its anonymous volumes, and what this driver keeps about it.
+
+        Raises: Stranded; EngineDown if the container may still run.
+        """
+        tracked = self._tasks.get(task_id)
+        has_ended = task_id in self._leftovers or (tracked is not None and tracked.has_ended())
+        if not has_ended:
+            await self._remove(task_id)
+            return
+        try:
+            await self.engine.ping()
+            if task_id in self._leftovers:
+                await self._leftovers.remove(task_id)
+            else:
+                await self._remove(task_id)
+        except EngineDown as error:
+            await self._leftovers.add(task_id)
+            # these mounts would keep the allocation's volumes in use
+            await self.launcher.let_go(container_name(task_id))
+            raise Stranded(error.message) from error
+
+    async def _remove(self, task_id: str) -> None:
         tracked = self._tasks.get(task_id)
         name = container_name(task_id)
         if tracked is not None:
+            if task_id in self._leftovers and tracked.has_ended():
+                # its last output can be read only now
+                await self._ends_within(tracked, VERDICT_S)
             await tracked.finish_logs()
         if tracked is not None and not self.settings.gc.container:
             await self.stop(task_id, "SIGKILL", 0)
@@ -571,6 +614,7 @@ class DockerDriver(Driver):
     async def close(self) -> None:
         """Release everything; the containers continue to run."""
         await self._dangling.close()
+        await self._leftovers.close()
         for tracked in list(self._tasks.values()):
             await tracked.close()
         self._tasks.clear()

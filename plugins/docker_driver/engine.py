@@ -13,7 +13,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from plugins.docker_driver.facts import is_podman
@@ -187,6 +187,15 @@ class Engine:
         except TimeoutError as error:
             raise self._too_slow(timeout_s) from error
         return {}
+
+    async def ping(self) -> None:
+        """Raises EngineDown within seconds, also if the engine hangs. A refusal is a response."""
+        try:
+            with suppress(EngineError):
+                async with asyncio.timeout(QUESTION_TIMEOUT_S), self.stream("GET", "/_ping"):
+                    return
+        except TimeoutError as error:
+            raise self._too_slow(QUESTION_TIMEOUT_S) from error
 
     async def follows_rotation(self) -> bool:
         """True when a log stream that follows is exact while the engine's log files rotate (Docker 23.0).

@@ -241,7 +241,7 @@ class Launcher:
                 selinux.label_mounts(body["HostConfig"], task, anonymous)
             container_id = await self._make(name, task, config, body)
         except BaseException:
-            await self._let_go(name)
+            await self.let_go(name)
             raise
         finally:
             self._making.discard(name)
@@ -363,7 +363,7 @@ class Launcher:
         labels = (found.get("Config") or {}).get("Labels") or {}
         return str(found["Id"]) if labels.get(LABEL_TASK) == task_id else ""
 
-    async def _let_go(self, name: str) -> None:
+    async def let_go(self, name: str) -> None:
         """Release what is held for a container. If that fails now, `tidy` finds it later."""
         try:
             await asyncio.to_thread(self.pins.release, name)
@@ -379,12 +379,12 @@ class Launcher:
                 if error.status != 404:
                     raise
                 if name not in self._making:
-                    await self._let_go(name)
+                    await self.let_go(name)
 
     async def remove(self, name: str, container_id: str) -> None:
         """Kill and remove the container. If a removal is in progress already, wait for it."""
         await self._remove(name, container_id)
-        await self._let_go(name)
+        await self.let_go(name)
 
     async def _remove(self, name: str, container_id: str) -> None:
         async with asyncio.timeout(REMOVE_TIMEOUT_S):

@@ -1,8 +1,8 @@
 """One task of the driver while the agent lives: its container, the wait for its end, its log pump.
 
 Theory: the watch asks the engine until it knows how the container ended. If the engine is down, the watch waits for it,
-because only the engine knows what happened to the container. The result is returned after the output is written, or
-after a timeout.
+because only the engine knows how the container has ended. The result is returned after the output is written, or
+after a timeout. That it has ended can also be seen without the engine (process.py).
 """
 
 from __future__ import annotations
@@ -21,15 +21,19 @@ from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.facts import ended_mono_ns, exit_result
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.oom import has_oom_event
+from plugins.docker_driver.process import Process, process_of
 from plugins.docker_driver.restarts import has_restarted
 from plugins.docker_driver.stream import EngineDown, EngineError
-from plugins.driver import ExitResult, LogConfig
+from plugins.driver import ExitResult, LogConfig, Stranded
 from plugins.loops import keep_running
 
 #: how long the exit of a task is delayed for the rest of its output.
 DRAIN_TIMEOUT_S: Final = 5.0
 #: how much longer the removal of the container, which deletes the engine's copy of the output, waits for it.
 REMOVAL_DRAIN_S: Final = 25.0
+#: how long the engine gets to say how a container has ended, whose process is gone.
+VERDICT_S: Final = 5.0
+_PROCESS_POLL_S: Final = 5.0
 
 
 class HandleState(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +52,8 @@ class HandleState(msgspec.Struct, frozen=True, kw_only=True):
     pid: int = 0
     #: it is in the network of its allocation.
     joined: bool = False
+    #: None: the engine's processes are not visible here, or an older version has started it.
+    process: Process | None = None
 
 
 class Tracked:
@@ -66,6 +72,7 @@ class Tracked:
         self.engine = engine
         self.task_id = task_id
         self.state = state
+        self._process = state.process
         self.cpu = CpuRate()
         self.sampler: Sampler | None = None
         self.logger = logger
@@ -93,6 +100,33 @@ class Tracked:
     async def wait(self) -> ExitResult:
         """Wait for the end. Several callers may wait, and each may be cancelled."""
         return await asyncio.shield(self._watching)
+
+    def has_ended(self) -> bool:
+        """Whether it is certain that nothing runs in the container, by the word of the engine or of the kernel."""
+        if self.ended is not None:
+            return True
+        # it reads only the kernel's memory, and each container asks every few seconds, so it takes no thread
+        return self._process is not None and self._process.has_ended()
+
+    async def wait_while_engine_can_tell(self) -> ExitResult:
+        """Like `wait`. Raises Stranded if the container has ended, and the engine does not respond."""
+        while True:
+            had_ended = self.has_ended()
+            await asyncio.wait([self._watching], timeout=VERDICT_S if had_ended else _PROCESS_POLL_S)
+            if self._watching.done():
+                return self._watching.result()
+            if had_ended and (silence := await self.why_stranded()) and not self._watching.done():
+                raise Stranded(silence)
+
+    async def why_stranded(self) -> str:
+        """The engine's error, if the container has ended and the engine does not respond; otherwise ""."""
+        if not self.has_ended():
+            return ""
+        try:
+            await self.engine.ping()
+        except EngineDown as error:
+            return error.message
+        return ""
 
     async def _watch(self) -> ExitResult:
         result = await self._container_end()
@@ -142,6 +176,10 @@ class Tracked:
         inspected = await self.engine.inspect(self.state.container_id)
         found = exit_result(inspected)
         if found is None:
+            # the handle of an older version does not name the process
+            self._process = self._process or process_of(
+                self.state.container_id, inspected["State"].get("Pid", 0)
+            )
             return None
         if found.successful and await self._was_cut_off(inspected):
             found = ExitResult(

@@ -13,7 +13,7 @@ import pytest_asyncio
 from msgspec.structs import replace
 
 from plugins.docker_driver.driver import DockerDriver
-from plugins.driver import DriverError
+from plugins.driver import DriverError, Stranded
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.support.engine import Dockerd, api, end_private
 from tests.support.images import ensure_busybox
@@ -144,3 +144,17 @@ async def test_a_restart_of_the_engine_is_noticed_by_an_agent_that_was_away(priv
     successor = away.make()
     await successor.recover(handle)
     assert "restart of the Docker engine" in (await asyncio.wait_for(successor.wait(task.id), END_S)).error
+
+
+@pytest.mark.parametrize("is_first_start", [True, False])
+async def test_only_a_first_start_that_has_not_reached_the_engine_is_known_to_have_no_process(
+    private_engine, away, make_task, is_first_start
+):
+    driver = away.make()
+    await in_thread(private_engine.stop_engine)
+    task = make_task(is_first_start=is_first_start)
+    with pytest.raises(DriverError, match="cannot reach"):
+        await driver.start(task)
+    with pytest.raises(DriverError, match="cannot reach") as caught:
+        await driver.destroy(task.id)
+    assert isinstance(caught.value, Stranded) == is_first_start

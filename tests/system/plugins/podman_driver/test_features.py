@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from plugins.docker_driver.pins import sees_our_mounts
-from plugins.driver import DriverError, LogConfig, PortMapping, TaskConfig
+from plugins.driver import DriverError, LogConfig, PortMapping, Stranded, TaskConfig
 from plugins.kit import Bench, DriverContract, ScriptedIO, eventually
 from plugins.podman_driver.driver import PodmanDriver
 from tests.support.images import BUSYBOX, BUSYBOX_LATEST
@@ -280,6 +280,28 @@ def test_facts_and_errors_are_about_podman(play: Play, podman_engine: Podman) ->
                 await bench.driver.start(bench.task(shell("true")))
         finally:
             podman_engine.start()
+        await bench.driver.destroy(task.id)
+
+    play(story)
+
+
+def test_without_its_service_a_container_counts_as_running_until_it_ends(
+    play: Play, podman_engine: Podman
+) -> None:
+    async def story(bench: Bench) -> None:
+        task = bench.task(shell("until [ -e /local/go ]; do sleep 0.1; done; exit 6"))
+        await bench.driver.start(task)
+        podman_engine.stop()
+        try:
+            with pytest.raises(DriverError, match="cannot reach podman") as caught:
+                await bench.driver.destroy(task.id)
+            assert not isinstance(caught.value, Stranded)
+            Path(task.task_dir, "local/go").touch()
+            with pytest.raises(Stranded, match="cannot reach podman"):
+                await asyncio.wait_for(bench.driver.wait(task.id), 30)
+        finally:
+            podman_engine.start()
+        assert (await asyncio.wait_for(bench.driver.wait(task.id), 30)).exit_code == 6
         await bench.driver.destroy(task.id)
 
     play(story)
