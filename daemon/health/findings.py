@@ -302,7 +302,8 @@ def _drivers(facts: Facts) -> Found:
         yield (
             "warning",
             f"{name} is unhealthy on {some_names([each.name for each in nodes])}: {why}",
-            f"See `encamp node status -verbose {nodes[0].id[:8]}`.",
+            f"See `encamp node status -verbose {nodes[0].id[:8]}`. "
+            f"`encamp node drain -enable {nodes[0].id[:8]}` moves what still runs there.",
         )
     if names := [each.name for each in ready if not any(driver.detected for driver in each.drivers.values())]:
         yield (

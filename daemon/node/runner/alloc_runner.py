@@ -270,11 +270,9 @@ class AllocRunner:
                 # an older agent may have left the directory open to other users
                 await self._setup.tear_down(self.placed)
             else:
-                for name, task in self.core.tasks.items():
+                for name in self.core.tasks:
                     context = TaskContext(name, lambda: self.placed, self.layout, self._deps, self.post)
-                    self._task_runners[name] = TaskRunner(
-                        context, self._scope, self.confirmed, task.needs_leader
-                    )
+                    self._task_runners[name] = TaskRunner(context, self._scope, self.confirmed, self.core)
                 self._inputs.appendleft(self._first_input())
                 self._woken.set()
                 while not self.done.is_set():

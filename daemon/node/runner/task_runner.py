@@ -3,7 +3,10 @@
 Theory: one worker executes one effect after the other, so that a new attempt never starts while the last one is being
 destroyed. Only an Abort overtakes other effects: it cancels the launch in progress. A second asyncio task waits for the
 end of the current attempt. If a driver cannot do something now (its engine is down), the worker retries for ever, with
-backoff. The allocation keeps its resources until the node knows that nothing is left of it.
+backoff. The allocation keeps its resources until the node knows that no process is left of it.
+
+A driver may know that without its engine (`Stranded`). The task has then ended, and its next attempt waits for the
+engine's return. If that takes long and another node can run the allocation, the task fails whatever its restart policy.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -25,18 +28,22 @@ from daemon.node.drivers.remote import NoInput, RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import last_lines, task_events
+from daemon.node.runner.alloc_core import AllocCore
 from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, RunPreStop, StopTask, TaskEffect
+from daemon.node.runner.elsewhere import DRIVER_GRACE_S, may_run_elsewhere
 from daemon.node.runner.hooks.base import HookError, Running, TaskContext
 from daemon.node.runner.hooks.chain import HookChain
 from daemon.node.runner.output import flush_output
 from daemon.node.runner.patient_stop import stop_patiently
-from daemon.node.runner.specs import role_of, runs_for_ever
+from daemon.node.runner.records import After, Phase
+from daemon.node.runner.specs import Role, role_of, runs_for_ever
 from daemon.node.runner.taskconfig import Placed, Start, build, task_id
 from daemon.node.serve.logs import Place
 from plugins.driver import (
     ConfigError,
     DriverError,
     ExitResult,
+    Stranded,
     TaskConfig,
     TaskHandle,
     TaskNotFound,
@@ -60,18 +67,23 @@ SPACE_WAIT_S = 60.0
 _CONFIRM_WAIT_S = 30.0
 #: a task that has not ended this long after it was found has survived the boot.
 _SURVIVAL_S = 10.0
+#: how often a stranded task asks whether its engine is back.
+_STRANDED_POLL_S = 1.0
+#: how long the end of a task that may have completed its work waits for the engine, which alone has its exit code.
+_EXIT_CODE_WAIT_S = 300.0
 
 
 class TaskRunner:
     """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
 
-    def __init__(
-        self, context: TaskContext, scope: Scope, confirmed: asyncio.Event, needs_leader: Callable[[], bool]
-    ) -> None:
+    def __init__(self, context: TaskContext, scope: Scope, confirmed: asyncio.Event, core: AllocCore) -> None:
+        """It only reads the `core`."""
         self._confirmed = confirmed
         self.context = context
-        #: whether a failure now would leave it to the servers to replace the allocation.
-        self._needs_leader = needs_leader
+        self._alloc_core = core
+        self._core = core.tasks[context.name]
+        #: an earlier agent may have started the attempts up to this one.
+        self._inherited_attempt = self._core.record.attempt
         self._name = context.name
         self._layout = context.layout
         self._deps = context.deps
@@ -167,7 +179,8 @@ class TaskRunner:
         """Destroy the container that a pause has kept, when the next attempt runs or the allocation ends."""
         if id_ := self._kept_container_id(paused):
             try:
-                await self.driver().destroy(id_)
+                with suppress(Stranded):  # the driver removes it when its engine is back
+                    await self.driver().destroy(id_)
             except (DriverError, EncampError, TimeoutError) as error:
                 log.warning("the stopped container of task %s stays until the agent restarts: %s", id_, error)
 
@@ -208,7 +221,7 @@ class TaskRunner:
 
         The leader is asked now, because contact may have been lost only a moment ago.
         """
-        return self._needs_leader() and not await self._deps.reaches_leader()
+        return self._core.needs_leader() and not await self._deps.reaches_leader()
 
     def _on_running(self, attempt: int, *, recovered: bool) -> None:
         driver = self.driver()
@@ -261,6 +274,7 @@ class TaskRunner:
         self._stderr_start = (
             await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
         )
+        config = replace(config, is_first_start=attempt > self._inherited_attempt)
         return await self._start_in_driver(driver, config, attempt)
 
     async def _check_volumes_mounted(self, placed: Placed, start: Start) -> None:
@@ -346,14 +360,26 @@ class TaskRunner:
     async def _exit_result(self, attempt: int) -> ExitResult:
         """Wait until the driver reports the end of an attempt. Retries after its errors."""
         tries = 0
+        stranded_since_ns = 0
         while True:
             try:
                 return await self.driver().wait(self.id_of(attempt))
+            except Stranded as error:
+                stranded_since_ns = stranded_since_ns or self._deps.now_ns()
+                if not self._needs_exit_code() or self._seconds_since(stranded_since_ns) >= _EXIT_CODE_WAIT_S:
+                    return ExitResult(error=f"its process has ended, with an unknown status: {error.message}")
             except TaskNotFound as error:
                 return ExitResult(error=f"exit status unknown: {error.message}")
             except Exception as error:
                 tries += 1
                 await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+
+    def _needs_exit_code(self) -> bool:
+        """Whether the exit code decides if the task runs again."""
+        return self._core.record.phase is Phase.RUNNING and not self._core.spec.on_success
+
+    def _seconds_since(self, time_ns: int) -> float:
+        return (self._deps.now_ns() - time_ns) / 1e9
 
     async def _last_lines(self) -> str:
         """The last lines that the attempt wrote to standard error; "" if the job forbids reporting them, or if its
@@ -460,12 +486,25 @@ class TaskRunner:
         self._stop_watching()
         self._deps.usage.end(self.id_of(attempt), ExitResult())
         tries = 0
+        stranded_since_ns = 0
         while True:
             try:
                 await self.driver().destroy(self.id_of(attempt))
                 return
             except TaskNotFound:
                 return
+            except Stranded as error:
+                if not self._will_start_again():
+                    return
+                if not stranded_since_ns:
+                    stranded_since_ns = self._deps.now_ns()
+                    self._note(f"The task cannot start again until its engine is back: {error.message}")
+                if self._seconds_since(stranded_since_ns) >= DRIVER_GRACE_S and await self._should_give_up():
+                    self._fail_for_good(
+                        f"The task has ended, and its engine has not come back: {error.message}"
+                    )
+                    return
+                await asyncio.sleep(_STRANDED_POLL_S)
             except Exception as error:
                 if self._deps.drivers.held(self.context.task.driver) is None:
                     log.error("task %s: %s; the driver cannot clean up after it", self.id_of(attempt), error)
@@ -474,6 +513,23 @@ class TaskRunner:
                 if tries == 1:
                     self._note(f"The driver could not clean up after the task and will retry: {error}")
                 await self._back_off(f"removing {self.id_of(attempt)}", error, tries)
+
+    def _will_start_again(self) -> bool:
+        """False also during a shutdown or a volume operation, which wait until the task is at rest."""
+        record = self._core.record
+        is_over = record.killed or record.after is After.DEAD
+        return not is_over and self._alloc_core.may_start_tasks
+
+    async def _should_give_up(self) -> bool:
+        """Whether a failure now serves the job better than waiting for the engine."""
+        if self._core.spec.role is Role.POSTSTOP:
+            return True  # it keeps its allocation from ending
+        if not await may_run_elsewhere(self.context.placed(), self._deps):
+            return False
+        return await self._deps.reaches_leader()
+
+    def _fail_for_good(self, message: str) -> None:
+        self._post(i.Kill(reason=task_events.driver_failure(self._deps.now_ns(), message), fails=True))
 
     def _note(self, text: str) -> None:
         self.context.emit(task_events.driver_note(self._deps.now_ns(), text))

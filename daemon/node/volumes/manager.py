@@ -354,6 +354,17 @@ class VolumeManager:
         seed = f"{self._identity.node_id} {alloc.namespace} {anonymous_name(alloc.job_id, alloc.task_group)}"
         return await asyncio.to_thread(self._plugins.anonymous_path, seed)
 
+    async def has_anonymous(self, alloc: Allocation, group: str) -> bool:
+        """Whether a group of the allocation's job has anonymous volumes here; True if that cannot be found out."""
+        key = alloc.namespace, anonymous_name(alloc.job_id, group), alloc.node_id
+        if any(volume.record.key == key for volume in self._volumes.values()):
+            return True
+        try:
+            path = await self.anonymous_path(replace(alloc, task_group=group))
+        except OSError:
+            return True
+        return await asyncio.to_thread(os.path.isdir, path)
+
     def add_anonymous(self, alloc: Allocation) -> None:
         """Register the `anonymous_path` in the background, if it exists. The task may end before a server answers."""
         key = alloc.namespace, anonymous_name(alloc.job_id, alloc.task_group), alloc.node_id

@@ -1,7 +1,7 @@
 """Waits for the allocations that must end before another one starts.
 
-Theory: a predecessor on this node cannot end while its driver is unhealthy, and nothing would limit that wait. So an
-allocation that is free to run elsewhere fails, and is rescheduled. Any other says why it waits.
+Theory: a predecessor on this node that may still run cannot end while its driver is unhealthy, and nothing would limit
+that wait. So an allocation that is free to run elsewhere fails, and is rescheduled. Any other says why it waits.
 """
 
 from __future__ import annotations
@@ -10,13 +10,11 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 
-from daemon.model.job import Job, TaskGroup
 from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.elsewhere import DRIVER_GRACE_S, may_run_elsewhere
 from daemon.node.runner.taskconfig import Placed
 from plugins.driver import DriverError
 
-#: a container engine that restarts in this time moves nothing.
-_DRIVER_GRACE_S = 30.0
 _POLL_S = 5.0
 
 
@@ -32,7 +30,7 @@ async def await_predecessors(placed: Placed, deps: RunnerDeps, report: Callable[
                 continue
             if not outage_s:
                 report(f"Waiting for the previous allocation to end; {problem}")
-            if outage_s >= _DRIVER_GRACE_S and _may_run_elsewhere(placed.job, placed.group):
+            if outage_s >= DRIVER_GRACE_S and await may_run_elsewhere(placed, deps):
                 raise DriverError(f"The allocation cannot start, because {problem}")
             outage_s += _POLL_S
 
@@ -42,10 +40,3 @@ async def _is_set_within(event: asyncio.Event, limit_s: float) -> bool:
         async with asyncio.timeout(limit_s):
             await event.wait()
     return event.is_set()
-
-
-def _may_run_elsewhere(job: Job, group: TaskGroup) -> bool:
-    """Whether a failure leads to a replacement that needs nothing from this node."""
-    needs_node = job.colocate or group.has_storage or group.ephemeral_disk.is_inherited
-    is_rescheduled = group.reschedule_policy is not None and group.reschedule_policy.unlimited
-    return is_rescheduled and not needs_node
