@@ -16,17 +16,29 @@ ALL_AT_ONCE = "100%"
 _DIGITS_MAX = 18
 
 
-def to_restart(job_id: str, allocs: Iterable[Allocation], group: str) -> list[Allocation]:
-    """The running ones of a group, or of all, in their order. Raises: InvalidInput, if there are none."""
-    running = [
-        alloc for alloc in allocs if alloc.client_status == ClientStatus.RUNNING and not alloc.terminal
-    ]
-    chosen = [alloc for alloc in running if group in ("", alloc.task_group)]
+def to_restart(
+    job_id: str, allocs: Iterable[Allocation], group: str, failed: Iterable[Allocation] = ()
+) -> list[Allocation]:
+    """Those of a group, or of all, in their order. `failed`: the ones that get their replacement.
+
+    Raises: InvalidInput, if there are none.
+    """
+    candidates = [*filter(_restarts_in_place, allocs), *failed]
+    chosen = [alloc for alloc in candidates if group in ("", alloc.task_group)]
     if not chosen:
         raise InvalidInput(
             f'job "{job_id}" has no running allocation to restart; `encamp job why {shlex.quote(job_id)}` says why'
         )
     return sorted(chosen, key=lambda alloc: (alloc.task_group, alloc.name, alloc.id))
+
+
+def _restarts_in_place(alloc: Allocation) -> bool:
+    if alloc.terminal:
+        return False
+    if alloc.client_status == ClientStatus.PENDING:
+        # its first start has failed, e.g. at the pull of its image
+        return any(state.waits_for_restart for state in alloc.task_states.values())
+    return alloc.client_status == ClientStatus.RUNNING
 
 
 def read_batch_size(text: str, total: int) -> int:

@@ -100,6 +100,8 @@ def restart(
 
     A batch begins only if its group keeps at least its count minus the batch size available. Failing instances go
     first, and their checks are not awaited. Ctrl-C prevents further batches.
+
+    A replacement that waits for its reschedule delay starts now, and so does a task that waits for its restart delay.
     """
     if task and all_tasks:
         raise InvalidInput("-task and -all-tasks are mutually exclusive")

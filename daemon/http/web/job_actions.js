@@ -23,6 +23,9 @@ export function jobActions(page, job, why) {
   const edit = !job.ParentID && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
   if (job.Stop) return [edit, start(page, job), stop("Purge", true, "The job and its versions are deleted. This cannot be undone.")];
   const launches = job.Periodic || job.ParameterizedJob;
+  const runs = job.Status === "running" && !["blocked", "pending"].includes(why.Health);
+  const isOver = job.Status === "dead" && job.Type !== "service";
+  const hasFailures = !isOver && ["failed", "restarting", "unhealthy"].includes(why.Health);
   return [
     edit,
     job.Periodic && !job.ParameterizedJob && action(page, "Launch now", "Periodic.Force", {
@@ -30,9 +33,9 @@ export function jobActions(page, job, why) {
       work: () => change(job, "/periodic/force").then(() => `${job.ID} was launched.`),
     }, "primary"),
     job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
-    job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Job.Restart", {
+    (runs || hasFailures) && !launches && action(page, "Restart", "Job.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
-      body: h("p", "The job's allocations are restarted in place, one at a time, while the others are available. Closing this dialog cancels the remaining restarts."),
+      body: h("p", "The job's allocations are restarted in place, one at a time, while the others are available. Failed ones are replaced without their delay. Closing this dialog cancels the remaining restarts."),
     }),
     stop("Stop", false, "All of the job's allocations are stopped. You can start the job again later."),
   ];

@@ -43,7 +43,7 @@ from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
-from daemon.node.runner.specs import AllocSpec, Role, alloc_spec, writes_volumes
+from daemon.node.runner.specs import SIDECARS, AllocSpec, Role, alloc_spec, writes_volumes
 from daemon.node.runner.status import changes_to_log, client_update
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
@@ -520,7 +520,7 @@ class AllocRunner:
             )
 
     def restart(self, task: str, *, all_tasks: bool, reason: str) -> None:
-        """Restart one task, all running tasks except sidecars (""), or all tasks. Raises NotFound, Conflict."""
+        """Restart one task, all but ended tasks and running sidecars (""), or all tasks. Raises NotFound, Conflict."""
         if self.core.ending:
             raise Conflict(
                 f"allocation {self.alloc_id} is stopping or has terminated; it cannot be restarted"
@@ -529,6 +529,12 @@ class AllocRunner:
         if task and not is_in_backoff:
             self.running(task)  # raises unless it runs
         self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks, is_staggered=True))
+        if task or all_tasks:
+            return
+        # a sidecar is spared because it runs, which one in its restart delay does not
+        for name, core in self.core.tasks.items():
+            if core.spec.role in SIDECARS and core.record.phase is Phase.BACKOFF:
+                self.post(i.RestartTasks(reason=reason, task=name, is_staggered=True))
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""

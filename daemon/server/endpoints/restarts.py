@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.disruption import Disruption
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.job import Job
+from daemon.model.restart import ALL_AT_ONCE
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.controllers.disruptions.restart import Member, Progress, Restart, progress_of
@@ -48,6 +50,8 @@ class RestartEndpoints(Endpoints):
         restart = self._refreshed(job, request, progress)
         if progress.batch:
             return await self._await_batch(restart)
+        if failed := restart.replacements():
+            return await self._replace(restart, failed)
         return await self._begin_batch(restart)
 
     def _refreshed(self, job: Job, request: api.JobRestartRequest, progress: Progress) -> Restart:
@@ -79,6 +83,22 @@ class RestartEndpoints(Endpoints):
             warnings=tuple(status.warnings),
         )
 
+    async def _replace(self, restart: Restart, failed: list[Member]) -> api.JobRestartResponse:
+        """Begin a batch of failed allocations, whose replacements skip their delay."""
+        begun = tuple(member.alloc_id for member in failed)
+        command = AllocTransition(
+            time_ns=restart.now_ns,
+            transitions=dict.fromkeys(begun, DesiredTransition(force_reschedule=True)),
+            evaluations=(self._context.evaluation(restart.job, Trigger.ALLOC_FAILURE),),
+        )
+        await self._context.propose(command)
+        remaining = tuple(id_ for id_ in restart.progress.remaining if id_ not in command.transitions)
+        progress = replace(restart.progress, remaining=remaining, batch=tuple(failed))
+        if restart.request.batch_size != ALL_AT_ONCE or not remaining:
+            return replace(self._answer(progress), begun=begun)
+        answer = await self._begin_batch(dataclasses.replace(restart, progress=progress))
+        return replace(answer, begun=(*begun, *answer.begun))
+
     async def _begin_batch(self, restart: Restart) -> api.JobRestartResponse:
         """Restart as many of the remaining allocations as the batch size and the disruption budgets allow."""
         grants = self._leader().grants
@@ -93,8 +113,8 @@ class RestartEndpoints(Endpoints):
         if restart.request.reschedule:
             await self._reschedule(restart, [member for _, member in batch.members])
         elif failure := await self._restart_in_place(restart.request, allocs):
-            return replace(self._answer(progress), begun=begun, failure=failure)
-        progress = replace(progress, batch=tuple(member for _, member in batch.members))
+            return replace(self._answer(replace(progress, batch=())), begun=begun, failure=failure)
+        progress = replace(progress, batch=(*progress.batch, *(member for _, member in batch.members)))
         return replace(self._answer(progress), begun=begun)
 
     async def _await_budget(self, restart: Restart, groups: list[str]) -> str:

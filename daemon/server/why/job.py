@@ -33,7 +33,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.job_kinds import is_parent, is_system
 from daemon.model.metrics import AllocMetric
-from daemon.model.tasks import REQUESTED, EventType, TaskState
+from daemon.model.tasks import CHECK_EVENTS, REQUESTED, EventType, TaskState
 from daemon.model.wording import many
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.mesh import upstream_lines
@@ -400,7 +400,25 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
             )
     if any(line.startswith(_QUOTE) for line in lines):
         lines.append(f"`encamp job logs -stderr -all {shlex.quote(job.id)}` shows the full error output.")
+    if any(_waits_out_delay(alloc, due) for alloc in latest.values()):
+        only_group = ["-group", group.name] if len(job.task_groups) > 1 else []
+        restart = shlex.join(["encamp", "job", "restart", *only_group, job.id])
+        lines.append(f"`{restart}` makes the next attempt now.")
     return lines
+
+
+def _waits_out_delay(alloc: Allocation, due: dict[str, str]) -> bool:
+    """Whether its replacement waits for the reschedule delay, or one of its tasks for the restart delay."""
+    if alloc.client_status == ClientStatus.FAILED:
+        return alloc.id in due and not alloc.server_terminal
+    if alloc.terminal or alloc.client_status == ClientStatus.UNKNOWN:
+        return False
+    return any(map(_is_in_restart_delay, alloc.task_states.values()))
+
+
+def _is_in_restart_delay(state: TaskState) -> bool:
+    last = next((event for event in reversed(state.events) if event.type not in CHECK_EVENTS), None)
+    return state.waits_for_restart and last is not None and last.details.get("start_delay", "0") != "0"
 
 
 def _without_space(state: State, live: list[Allocation]) -> list[str]:

@@ -1,8 +1,13 @@
-"""Decides the steps of `job restart`: which allocations form the next batch, and when each is back. Pure."""
+"""Decides the steps of `job restart`: which allocations form the next batch, and when each is back. Pure.
+
+Theory: failed allocations that lack a replacement get one now, whatever their reschedule delay. That stops nothing, so
+they come first, and all at once.
+"""
 
 from __future__ import annotations
 
 import base64
+import shlex
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -14,10 +19,12 @@ from daemon.health.budget import Budget
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.base import Wire, decode, encode
 from daemon.model.disruption import BUDGET_SINCE, Availability, Grant
-from daemon.model.enums import ClientStatus, JobType
+from daemon.model.enums import ClientStatus, EvalStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
+from daemon.model.job_kinds import is_system
 from daemon.model.restart import ALL_AT_ONCE, has_restarted, read_batch_size, to_restart
+from daemon.scheduler.reconcile import reschedule
 from daemon.server.controllers.disruptions.waits import restarting_agent
 from daemon.state.state import State
 
@@ -47,7 +54,12 @@ def progress_of(state: State, job: Job, request: JobRestartRequest) -> Progress:
     if request.task and request.all_tasks:
         raise InvalidInput("-task and -all-tasks are mutually exclusive")
     if not request.cursor:
-        allocs = to_restart(job.id, state.allocs_by_job(*job.key, brief=True), request.group)
+        failed = [
+            alloc
+            for alloc in _unreplaced(state, job)
+            if not request.task or _has_task(job, alloc, request.task)
+        ]
+        allocs = to_restart(job.id, state.allocs_by_job(*job.key, brief=True), request.group, failed)
         group_names = {alloc.task_group for alloc in allocs}
         groups = [group for group in job.task_groups if group.name in group_names]
         tasks = sorted({task.name for group in groups for task in group.tasks})
@@ -62,6 +74,36 @@ def progress_of(state: State, job: Job, request: JobRestartRequest) -> Progress:
         raise InvalidInput(
             "the cursor is not that of an earlier answer; omit it to begin a new restart"
         ) from None
+
+
+def _has_task(job: Job, alloc: Allocation, name: str) -> bool:
+    group = job.group(alloc.task_group)
+    return group is not None and any(task.name == name for task in group.tasks)
+
+
+def _unreplaced(state: State, job: Job) -> list[Allocation]:
+    """The failed allocations that a restart replaces."""
+    allocs = list(state.allocs_by_job(*job.key, brief=True))
+    if is_system(job):
+        # a replacement is not linked to its predecessor
+        by_age = sorted(allocs, key=lambda alloc: alloc.create_index)
+        allocs = list({(alloc.node_id, alloc.task_group): alloc for alloc in by_age}.values())
+    failed = (alloc for alloc in allocs if alloc.client_status is ClientStatus.FAILED)
+    return [alloc for alloc in failed if _may_replace(state, job, alloc)]
+
+
+def _may_replace(state: State, job: Job, failed: Allocation) -> bool:
+    group = job.group(failed.task_group)
+    if group is None or failed.server_terminal or failed.next_allocation:
+        return False
+    if any(task.ended_agent for task in failed.task_states.values()):
+        return False
+    followup = state.eval(failed.followup_eval_id) if failed.followup_eval_id else None
+    if followup is not None and not followup.terminal:
+        return True
+    # A service also gets an attempt that its policy or its failed deployment denies it.
+    # Work that has failed for good does not: running it again is more than a restart.
+    return not job.ends(group) and reschedule.enabled(group.reschedule_policy)
 
 
 class NextBatch(NamedTuple):
@@ -91,6 +133,12 @@ class Restart:
     request: JobRestartRequest
     progress: Progress
     now_ns: int
+
+    def replacements(self) -> list[Member]:
+        """The failed ones among the remaining allocations."""
+        remaining = set(self.progress.remaining)
+        failed = (alloc for alloc in _unreplaced(self.state, self.job) if alloc.id in remaining)
+        return [Member(alloc_id=alloc.id, grant=Grant.of(alloc, self.now_ns)) for alloc in failed]
 
     def next_batch(self, budget_of: Callable[[Job, TaskGroup], Budget]) -> NextBatch:
         """Choose the allocations to restart next. Those replaced meanwhile are dropped. Raises: InvalidInput."""
@@ -152,7 +200,13 @@ class Restart:
             if alloc is None:
                 continue
             short = alloc.id[:8]
-            if alloc.client_status is ClientStatus.FAILED and not member.was_failing:
+            if alloc.id == member.alloc_id and alloc.desired_transition.force_reschedule:
+                if self._is_being_evaluated():
+                    status.pending.append(member)
+                else:
+                    why = f"encamp job why {shlex.quote(self.job.id)}"
+                    status.failure = f"allocation {short} cannot be replaced yet; `{why}` says why"
+            elif alloc.client_status is ClientStatus.FAILED and not member.was_failing:
                 status.failure = (
                     f"allocation {short} has failed after the restart; see `encamp alloc status {short}`"
                 )
@@ -167,6 +221,11 @@ class Restart:
             elif not alloc.terminal:
                 status.finished.append(alloc.id)
         return status
+
+    def _is_being_evaluated(self) -> bool:
+        evals = self.state.evals_by_job(*self.job.key)
+        due = (evaluation for evaluation in evals if evaluation.wait_until_ns <= self.now_ns)
+        return any(evaluation.status is EvalStatus.PENDING for evaluation in due)
 
     def _is_back(self, member: Member, alloc: Allocation) -> bool:
         """Whether there is nothing left to wait for."""
@@ -207,7 +266,7 @@ class Restart:
             alloc = self.state.alloc(alloc.next_allocation)
         if alloc is None or not self._is_own(alloc):
             return None
-        if alloc.terminal and self.job.type is JobType.SYSTEM:
+        if alloc.terminal and is_system(self.job):
             # its replacement is not linked to it
             on_node = filter(self._is_own, self.state.allocs_by_node(alloc.node_id))
             same = (other for other in on_node if other.task_group == alloc.task_group)
