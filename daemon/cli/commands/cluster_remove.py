@@ -34,6 +34,8 @@ _PROOF_S = 10.0
 #: for a node to learn that it must close its ports, before it is locked out.
 _INGRESS_S = 3.0
 _WELL = (JobHealth.HEALTHY, JobHealth.REVERTED, JobHealth.STOPPED, JobHealth.COMPLETE)
+#: the job serves, although not fully, and no task crashes.
+_IMPAIRED = (JobHealth.DEGRADED, JobHealth.DEPLOYING)
 _MESSAGE = "the machine is being removed"
 
 
@@ -64,6 +66,8 @@ def remove(
         f"{namespace}/{job_id}" for namespace, job_id in (*unplaceable, *plan.tied_jobs)
     )
     _require_removable(plan, unplaceable_names, allow_outage=allow_outage, leave_data=leave_data)
+    if not plan.is_down and not allow_outage:
+        _warn_of_unwell(session, plan)
     if not confirm_plan(
         session.console, f"Removing {plan.name}", _steps(plan, unplaceable_names), yes=yes, dry_run=dry_run
     ):
@@ -71,9 +75,11 @@ def remove(
     if plan.node_id and not plan.is_down:
         if not allow_outage:
             _require_startable(session, plan)
+        # read anew, because the confirmation may have taken long
+        services_before = _services_on(session, session.call(api.REMOVAL_PLAN, id=id_))
         _drain(session, plan, unplaceable)
         if not allow_outage:
-            _require_running(session, plan)
+            _require_running(session, plan, services_before)
     plan = session.call(api.REMOVAL_PLAN, id=id_)
     is_removable = not (plan.obstacles or plan.jobs or plan.volumes)
     if is_removable:
@@ -170,6 +176,32 @@ def _elsewhere(job: Job, node_id: str) -> Job:
     )
 
 
+def _services_on(session: Session, plan: RemovalPlan) -> list[JobStub]:
+    """The services that run on the machine, with their health now."""
+    stubs = (_stub(session, namespace, job_id) for namespace, job_id in plan.jobs)
+    return [stub for stub in stubs if stub is not None and stub.type == JobType.SERVICE]
+
+
+def _stub(session: Session, namespace: str, job_id: str) -> JobStub | None:
+    pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
+    return next((stub for page in pages for stub in page.jobs if stub.id == job_id), None)
+
+
+def _warn_of_unwell(session: Session, plan: RemovalPlan) -> None:
+    for stub in _services_on(session, plan):
+        if not _is_well(stub):
+            session.console.warn(
+                clean(
+                    f'the job "{stub.id}" is {stub.health} already, so its disruption budget may hold up the drain; '
+                    f"see `{_why_command(stub)}`"
+                )
+            )
+
+
+def _why_command(stub: JobStub) -> str:
+    return shlex.join(["encamp", "job", "why", "-namespace", stub.namespace, stub.id])
+
+
 def _require_startable(session: Session, plan: RemovalPlan) -> None:
     """Check that other nodes can start the jobs. Raises: Conflict.
 
@@ -214,49 +246,62 @@ def _drain(session: Session, plan: RemovalPlan, unplaceable: list[tuple[str, str
         raise Conflict(clean(f"{plan.name} was not removed, because its drain has not completed"))
 
 
-def _require_running(session: Session, plan: RemovalPlan) -> None:
-    """Wait until the moved services are healthy; if they are not, make the node eligible again.
+def _require_running(session: Session, plan: RemovalPlan, services_before: list[JobStub]) -> None:
+    """Wait until the moved services are as healthy as before; if they are not, make the node eligible again.
 
     The services may lack room together, or something that only this node has. Raises: Conflict.
     """
-    pages = session.pages(api.ALLOC_LIST, node=plan.node_id, namespace="*")
-    allocs = (alloc for page in pages for alloc in page.allocations)
-    moved = sorted({(each.namespace, each.job_id) for each in allocs if each.job_type == JobType.SERVICE})
     with session.console.patience("its services to be healthy on the other nodes"):
-        unwell = _await_health(session, moved)
-    if unwell:
-        namespace, job_id = unwell[0]
+        harmed = _await_health(session, services_before)
+    if harmed:
         session.call(api.NODE_DRAIN, node_id=plan.node_id, mark_eligible=True)
-        why = shlex.join(["encamp", "job", "why", "-namespace", namespace, job_id])
         raise Conflict(
             clean(
-                f'{plan.name} was not removed, and takes work again: the job "{job_id}" is not healthy without it; '
-                f"see `{why}`. Run this command again when it is, or add -allow-outage"
+                f'{plan.name} was not removed, and takes work again: the job "{harmed[0].id}" is not healthy without '
+                f"it; see `{_why_command(harmed[0])}`. Run this command again when it is, or add -allow-outage"
             )
         )
 
 
-def _await_health(session: Session, jobs: list[tuple[str, str]]) -> list[tuple[str, str]]:
-    """Wait until each job has been healthy for `_PROOF_S`.
+def _await_health(session: Session, services_before: list[JobStub]) -> list[JobStub]:
+    """Wait until each service has been no worse than before for `_PROOF_S`.
 
-    Returns those that have not become healthy in time.
+    Returns those that have not recovered in time.
     """
     began_s = time.monotonic()
-    well_since_s = dict.fromkeys(jobs, began_s)
-    while jobs and time.monotonic() < began_s + _START_S:
+    unproven = {(stub.namespace, stub.id): stub for stub in services_before}
+    well_since_s = dict.fromkeys(unproven, began_s)
+    while unproven and time.monotonic() < began_s + _START_S:
         time.sleep(1)
         now_s = time.monotonic()
-        for key in jobs:
-            if not _is_job_healthy(session, *key):
+        for key, before in list(unproven.items()):
+            after = _stub(session, *key)
+            if after is not None and _is_worse(before, after):
                 well_since_s[key] = now_s
-        jobs = [key for key in jobs if now_s - well_since_s[key] < _PROOF_S]
-    return jobs
+            elif now_s - well_since_s[key] >= _PROOF_S:
+                del unproven[key]
+    return list(unproven.values())
 
 
-def _is_job_healthy(session: Session, namespace: str, job_id: str) -> bool:
-    pages = session.pages(api.JOB_LIST, prefix=job_id, namespace=namespace)
-    stubs = (stub for page in pages for stub in page.jobs if stub.id == job_id)
-    return all(stub.health in _WELL or _awaits_promotion(stub) for stub in stubs)
+def _is_worse(before: JobStub, after: JobStub) -> bool:
+    if _is_well(after):
+        return False
+    if _is_well(before):
+        return True
+    if before.health == JobHealth.RESTARTING:
+        # a crash loop passes through all other states by itself, except this one
+        return after.health == JobHealth.BLOCKED
+    if before.health not in _IMPAIRED:
+        return False  # it had nothing left to lose
+    return after.health not in _IMPAIRED or _running(after) < _running(before)
+
+
+def _running(stub: JobStub) -> int:
+    return sum(group.running for group in stub.job_summary.values())
+
+
+def _is_well(stub: JobStub) -> bool:
+    return stub.health in _WELL or _awaits_promotion(stub)
 
 
 def _awaits_promotion(stub: JobStub) -> bool:

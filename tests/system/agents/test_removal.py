@@ -216,6 +216,31 @@ def test_a_node_stays_until_nothing_needs_it(machines):
     assert "was removed from the cluster" in node.set_up("join", server.token(), code=1)
 
 
+@pytest.mark.parametrize("has_left", [False, True])
+def test_a_job_that_was_unwell_before_does_not_keep_the_node(machines, has_left):
+    server, node, *_ = machines
+    form(server, node, role="node")
+    server.as_root("node", "eligibility", "-disable", "m1")
+    script = json.dumps(["-c", "test ${NOMAD_ALLOC_INDEX} = 0 && exec sleep 1000"])
+    policies = """
+    restart { attempts = 0 }
+    reschedule { delay = "30m" }
+    migrate {
+      max_parallel     = 2
+      min_healthy_time = "1s"
+    }"""
+    job = service("lame", count=2, args=script, group=policies)
+    without_deployment = job.replace('min_healthy_time = "100ms"', "max_parallel = 0")
+    server.as_root("job", "run", "-detach", "-", stdin=without_deployment)
+    wait_for("its failure", lambda: "degraded" in server.as_root("job", "status"))
+    server.as_root("node", "eligibility", "-enable", "m1")
+    if has_left:
+        server.as_root("node", "drain", "-enable", "-yes", "-deadline", "5s", "m2")
+    plan = server.as_root("cluster", "remove", "-dry-run", "m2", code=None)
+    assert ('"lame" is degraded already' in plan) != has_left
+    assert "Removed m2" in server.as_root("cluster", "remove", "-yes", "m2")
+
+
 def test_a_service_without_another_place_stops_only_if_that_is_allowed(machines):
     server, node, *_ = machines
     form(server, node, role="node")
