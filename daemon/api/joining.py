@@ -1,6 +1,6 @@
 """Messages about join tokens. Pure."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, Query, Write
@@ -63,6 +63,8 @@ class ServerPortList(Wire, frozen=True, kw_only=True):
 class JoinOffer(Answer, frozen=True, kw_only=True):
     """What a machine must know to check and configure itself."""
 
+    newer: ClassVar[dict[str, int]] = {"source_address": 6}
+
     role: MachineRole
     node_pool: str
     region: str
@@ -77,6 +79,8 @@ class JoinOffer(Answer, frozen=True, kw_only=True):
     settings: dict[str, Any] = {}
     #: for a server: the blocks of the leader's configuration that the operator must copy.
     not_copied: tuple[str, ...] = ()
+    #: the IP address from which the request has reached a server; "": unknown.
+    source_address: str = ""
 
 
 class JoinRedeemRequest(Write, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ import asyncio
 import secrets
 import select
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 from typing import Any, TypeVar
 
@@ -17,6 +17,7 @@ from daemon.api.operation import Operation
 from daemon.cli.cluster.configure import listening
 from daemon.cli.text import span
 from daemon.config.settings import AgentConfig
+from daemon.model.addresses import parse_ip
 from daemon.model.armor import unarmor
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import (
@@ -168,6 +169,23 @@ def join_obstacles(offer: JoinOffer, level: int, version: str, wall_ns: int) -> 
             f"its clock is {span(abs(ahead_s))} {way} the leader's; correct the wrong one: `timedatectl set-ntp true`"
         )
     return problems
+
+
+def address_warning(advertised_address: str, source_address: str, own_addresses: Iterable[str]) -> str:
+    """What follows if the servers see a machine at another address than the one that it advertises; or "". Pure."""
+    source = parse_ip(source_address)
+    if source is None:
+        return ""  # an older server does not say
+    source = getattr(source, "ipv4_mapped", None) or source
+    if source.is_loopback or source == parse_ip(advertised_address):
+        return ""
+    is_own = source in map(parse_ip, own_addresses)
+    cause = "another of its addresses" if is_own else "so it is behind NAT"
+    return (
+        f"this machine advertises {advertised_address}, but its connections reach the servers from {source}, {cause}. "
+        f"Its tasks run, but routes and the service mesh reach them only from machines that can connect to "
+        f"{advertised_address}. If the others cannot, put all machines into a VPN; see `encamp help clusters`"
+    )
 
 
 def _refuse(reasons: Sequence[str]) -> None:

@@ -19,13 +19,14 @@ from daemon.api import catalog as api
 from daemon.cli import connect, contexts
 from daemon.cli.cluster import configure
 from daemon.cli.cluster.configure import Choices
-from daemon.cli.cluster.joiner import Joiner, read_ticket
+from daemon.cli.cluster.joiner import Joiner, address_warning, read_ticket
 from daemon.cli.cluster.machine import Machine, StartFailed, has_files, wait_until
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings, contexts_path
 from daemon.config.generated import MARK, SECURE, WILDCARD
+from daemon.config.interfaces import machine_interfaces
 from daemon.config.settings import AgentConfig, Ports
 from daemon.model.acl import MANAGEMENT, Token
 from daemon.model.addresses import is_loopback
@@ -315,6 +316,9 @@ def _prepare(console: Console, machine: Machine, choices: Choices, joiner: Joine
         )
     # the advice comes first, because it may name the firewall that makes the port check fail
     _advise(console, config, interface.address)
+    own_addresses = [own.address for own in machine_interfaces()]
+    if warning := address_warning(interface.address, offer.source_address, own_addresses):
+        console.warn(warning)
     if is_server:
         joiner.check_ports(config)
     machine.install(config)

@@ -129,6 +129,7 @@ class JoinEndpoints:
             feature_level=state.feature_level,
             wall_ns=0,
             ingress=token.ingress,
+            source_address=call.caller.address,
             settings={WILDCARD: False} if WILDCARD in config.inherited else {},
             servers=tuple(api.ServerPortList(server=each) for each in state.servers()),
         )

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from daemon.api.joining import JoinOffer, ServerPortList
 from daemon.cli import contexts
 from daemon.cli.cluster import configure
-from daemon.cli.cluster.joiner import join_obstacles, read_ticket
+from daemon.cli.cluster.joiner import address_warning, join_obstacles, read_ticket
 from daemon.cli.cluster.machine import Machine
 from daemon.config.generated import SECURE, inherited
 from daemon.model.armor import armor
@@ -137,3 +137,20 @@ def test_importing_an_expired_invitation_warns(encamp, tmp_path, monkeypatch, ex
     )
     assert done.code == 0
     assert ("has expired" in done.err) == warns
+
+
+@pytest.mark.parametrize(
+    ("source", "words"),
+    [
+        ("", ""),
+        ("10.0.0.2", ""),
+        ("::ffff:10.0.0.2", ""),
+        ("127.0.0.1", ""),
+        ("192.168.1.2", "another of its addresses"),
+        ("203.0.113.9", "behind NAT"),
+    ],
+)
+def test_a_machine_is_warned_if_the_servers_see_it_at_another_address(source, words):
+    warning = address_warning("10.0.0.2", source, ["10.0.0.2", "192.168.1.2"])
+    assert words in warning
+    assert bool(warning) == bool(words)
