@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from tests.chaos.timeline import FAILOVER_S, JOBS, Message, Outage, Request, Step, Timeline
+from tests.chaos import alerts
+from tests.chaos.timeline import FAILOVER_S, JOBS, Excuse, Message, Outage, Request, Step, Timeline
 from tests.support.known_failures import Violation
 
 #: to start a task that an operation has stopped.
@@ -131,16 +132,33 @@ def _shown_as_healthy(timeline: Timeline, outage: Outage) -> Iterator[Violation]
 
 
 def _false_alarms(timeline: Timeline) -> Iterator[Violation]:
+    valid = list(excuses(timeline))
     for message in timeline.messages:
-        if message.status != "resolved" and not _has_cause(timeline, message):
+        if message.status == "resolved":
+            continue
+        if not any(excuse.covers(message) for excuse in valid):
             text = f"{message.id} was sent without a cause: {message.summary}"
             yield timeline.violation(2, "false-alarm", message.job or "cluster", message.time_s, text)
 
 
-def _has_cause(timeline: Timeline, message: Message) -> bool:
-    if any(step.is_fault or message.job in step.alerts for step in timeline.steps_until(message.time_s)):
-        return True
-    outages = list(timeline.outages(message.job))
-    if message.job == "shop" and message.id.endswith("/errors"):
-        outages += timeline.outages("db")  # the orders pass through the shop's route
-    return any(outage.start_s <= message.time_s and outage.seconds >= NOTICEABLE_S for outage in outages)
+def excuses(timeline: Timeline) -> Iterator[Excuse]:
+    for step in timeline.steps:
+        for alert in step.explains:
+            yield Excuse(alert, step.start_s, step.end_s)
+        if step.is_fault:
+            continue
+        for fault in _faults_beside(step, timeline.steps):
+            for alert in alerts.of_failed_work(*step.changes, *step.interrupts):
+                yield Excuse(alert, max(step.start_s, fault.start_s), step.end_s)
+    for job in JOBS:
+        for outage in timeline.outages(job):
+            if outage.seconds >= NOTICEABLE_S:
+                for alert in alerts.of_outage(job):
+                    yield Excuse(alert, outage.start_s, outage.end_s)
+
+
+def _faults_beside(operation: Step, steps: list[Step]) -> Iterator[Step]:
+    """Those that the operation meets, or whose recovery it meets."""
+    for step in steps:
+        if step.is_fault and step.start_s <= operation.end_s and operation.start_s <= step.end_s + RECOVERY_S:
+            yield step

@@ -15,7 +15,7 @@ from typing import Any
 
 import psutil
 
-from tests.chaos import network, outside
+from tests.chaos import alerts, network, outside
 from tests.chaos.checks import RECOVERY_S
 from tests.chaos.clients import SHOP, Clients
 from tests.chaos.engine import DEFAULT_ENGINE, MachineEngine
@@ -23,7 +23,7 @@ from tests.chaos.installation import Installation
 from tests.chaos.machine import FIREWALLS, Machine
 from tests.chaos.programs import Failure, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
-from tests.chaos.timeline import JOBS, Step, Timeline
+from tests.chaos.timeline import JOBS, Explained, Step, Timeline
 from tests.support import s3
 from tests.support.images import busybox_tar
 
@@ -34,6 +34,8 @@ TASKS = {
     "notes": "httpd -f",
     "worker": "local/worker.sh",
 }
+#: the jobs whose requests pass through the ingress nodes and the mesh.
+ROUTED = ("shop", "db", "notes")
 #: the volumes of the database.
 VOLUMES = ("wal", "pg")
 #: how many allocations each service has at rest.
@@ -264,6 +266,24 @@ class Cluster:
     def bound_to(self, machine: Machine) -> tuple[str, ...]:
         """The jobs that cannot run without this machine's data. One without a process may be anywhere."""
         return tuple(job for job in ("db", "notes") if self.hosts_of(job) in ([machine], []))
+
+    def jobs_on(self, machine: Machine) -> tuple[str, ...]:
+        """A service without a process may be anywhere, and so may the next report."""
+        services = []
+        for job in TASKS:
+            hosts = self.hosts_of(job)
+            if machine in hosts or not hosts:
+                services.append(job)
+        return (*services, "report")
+
+    def alerts_of_losing(self, *machines: Machine) -> tuple[Explained, ...]:
+        """Ask before the fault, while their tasks still run."""
+        explained = alerts.of_silent(*(machine.name for machine in machines))
+        for machine in machines:
+            explained += alerts.of_jobs(*self.jobs_on(machine))
+        if len(machines) > 1:
+            explained += alerts.QUORUM
+        return explained
 
     def instances(self) -> dict[str, int]:
         """How many allocations of each service have a process; for the shop, how many respond if that is too few."""

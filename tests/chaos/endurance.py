@@ -11,15 +11,15 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import product
 
-from tests.chaos import audits, files, network
+from tests.chaos import alerts, audits, files, network
 from tests.chaos.checks import RECOVERY_S
 from tests.chaos.clients import SHOP
-from tests.chaos.cluster import TASKS, Cluster
+from tests.chaos.cluster import ROUTED, TASKS, Cluster
 from tests.chaos.faults import PROCESSES
 from tests.chaos.machine import Machine
 from tests.chaos.operations import run_shop
 from tests.chaos.programs import Failure, Refusal, at_once, expect, pause, retry, wait_until
-from tests.chaos.timeline import JOBS
+from tests.chaos.timeline import JOBS, Explained
 
 _CUTS = 10
 _BUSY_LOOPS, _OVERLOAD_S = 40, 600
@@ -27,10 +27,12 @@ _QUICK = "-var start_s=0"
 
 
 @contextmanager
-def _booting(cluster: Cluster, name: str) -> Iterator[None]:
+def _booting(cluster: Cluster, name: str, further: tuple[Explained, ...] = ()) -> Iterator[None]:
+    """`further`: the alerts that the fault explains beyond those of a blackout."""
     with cluster.operation("deploy"):
         cluster.encamp(run_shop(cluster, _QUICK))
-    with cluster.fault(name, interrupts=JOBS):
+    explains = cluster.alerts_of_losing(*cluster.machines) + further
+    with cluster.fault(name, interrupts=JOBS, explains=explains):
         yield
 
 
@@ -82,7 +84,7 @@ def boot_alone(cluster: Cluster) -> None:
 
 def hung_engine(cluster: Cluster) -> None:
     """After a power loss of all machines, their container engines do not finish starting."""
-    with _booting(cluster, "hung-engine"):
+    with _booting(cluster, "hung-engine", alerts.of_node("*", "driver")):
         for machine in cluster.machines:
             drop_in = machine.root_disk.place / f"etc/systemd/system/{machine.engine.service}.d/hang.conf"
             drop_in.parent.mkdir(exist_ok=True)
@@ -112,7 +114,7 @@ def switch_off(cluster: Cluster) -> None:
 
 def power_cuts(cluster: Cluster) -> None:
     """One machine or all lose power at random moments of deployments, moves and boots."""
-    with _booting(cluster, "power-cuts"):
+    with _booting(cluster, "power-cuts", alerts.of_failed_work("shop", "notes", "db")):
         for _ in range(_CUTS):
             machines = random.choice(
                 [cluster.machines, [cluster.host_of("db")], random.sample(cluster.machines, 1)]
@@ -170,7 +172,10 @@ def damaged_files(cluster: Cluster) -> None:
 def new_address(cluster: Cluster) -> None:
     """A server gets another private address, and later its old one. The operator types one command for each."""
     machine = cluster.victim()
-    with cluster.fault("new-address", machine, interrupts=JOBS):
+    explains = (
+        cluster.alerts_of_losing(machine) + alerts.of_node(machine.name, "network") + alerts.of_jobs(*ROUTED)
+    )
+    with cluster.fault("new-address", machine, interrupts=JOBS, explains=explains):
         for address in (f"{network.SUBNETS['lan']}.99", machine.private_address):
             machine.set_private_address(address)
             machine.run(cluster.command, "cluster", "set-address")
@@ -195,7 +200,8 @@ def overload(cluster: Cluster) -> None:
     earlier = processes()
     pause(3)
     lasting = {process: name for process, name in processes().items() if process in earlier}
-    with cluster.fault("overload", interrupts=JOBS):
+    explains = cluster.alerts_of_losing(*cluster.machines) + alerts.of_node("*", "driver")
+    with cluster.fault("overload", interrupts=JOBS, explains=explains):
         for number, machine in enumerate(cluster.machines):
             for loop in range(number, _BUSY_LOOPS, len(cluster.machines)):
                 machine.run("systemd-run", f"--unit=busy-{loop}", "sh", "-c", "while :; do :; done")

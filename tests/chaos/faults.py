@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 import psutil
 
-from tests.chaos import network, operations
+from tests.chaos import alerts, network, operations
 from tests.chaos.checks import ALERT_S
-from tests.chaos.cluster import COUNTS, TASKS, Cluster
+from tests.chaos.cluster import COUNTS, ROUTED, TASKS, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, run, wait_until
-from tests.chaos.timeline import FAILOVER_S, JOBS
+from tests.chaos.timeline import FAILOVER_S, JOBS, Explained
 from tests.support.disks import Disk
 
 #: long enough to see whether encamp has worked around a fault, and for systemd's watchdog.
@@ -38,21 +38,22 @@ class Process(NamedTuple):
     pattern: str
     #: the jobs whose requests pass through it. The control plane has none.
     serves: tuple[str, ...] = ()
+    #: the kinds of alert about its machine that its failure explains.
+    node_alerts: tuple[str, ...] = ("agent",)
 
 
-_ROUTED = ("shop", "db", "notes")
 PROCESSES = {
     "agent": Process("agent -config"),
     "evaluator": Process("-m daemon.evaluation.worker"),
-    "supervisor": Process("-m plugins.supervisor"),
+    "supervisor": Process("-m plugins.supervisor", node_alerts=("agent", "driver")),
     "http": Process("-m daemon.http"),
     "dns": Process("-m daemon.node.dns"),
-    "ingress": Process("-m daemon.ingress", _ROUTED),
-    "caddy": Process("caddy run", _ROUTED),
-    "proxy": Process("-m daemon.proxy", _ROUTED),
-    "docker": Process("", ("notes",)),
-    "shop": Process(TASKS["shop"], ("shop",)),
-    "db": Process(TASKS["db"], ("db",)),
+    "ingress": Process("-m daemon.ingress", ROUTED, ("agent", "ingress")),
+    "caddy": Process("caddy run", ROUTED, ("agent", "ingress")),
+    "proxy": Process("-m daemon.proxy", ROUTED),
+    "docker": Process("", ("notes",), ("agent", "driver")),
+    "shop": Process(TASKS["shop"], ("shop",), ()),
+    "db": Process(TASKS["db"], ("db",), ()),
 }
 
 
@@ -85,9 +86,21 @@ def _suspended(processes: list[psutil.Process]) -> Iterator[None]:
                 process.resume()
 
 
+def _alerts_of_process(cluster: Cluster, name: str, machine: Machine) -> tuple[Explained, ...]:
+    if name == "agent":
+        return cluster.alerts_of_losing(machine)
+    jobs = PROCESSES[name].serves
+    if name == "supervisor":
+        jobs = cluster.jobs_on(machine)
+    elif name == "evaluator":
+        jobs = ("report",)  # only its launches need a placement all the time
+    return alerts.of_node(machine.name, *PROCESSES[name].node_alerts) + alerts.of_jobs(*jobs)
+
+
 def kill(name: str, cluster: Cluster) -> None:
     machine, process = _find(cluster, name)
-    with cluster.fault(f"kill-{name}", machine, disturbs=PROCESSES[name].serves):
+    explains = _alerts_of_process(cluster, name, machine)
+    with cluster.fault(f"kill-{name}", machine, disturbs=PROCESSES[name].serves, explains=explains):
         with suppress(psutil.NoSuchProcess):
             process.kill()
         pause(20)
@@ -108,6 +121,7 @@ def suspend(name: str, cluster: Cluster) -> None:
         failover_s=_HUNG_S,
         interrupts=interrupts,
         instances_elsewhere=elsewhere,
+        explains=_alerts_of_process(cluster, name, machine),
     ):
         with _suspended([process]):
             pause(LONG_S if interrupts else BRIEF_S)
@@ -117,7 +131,10 @@ def drain_beside_hung(cluster: Cluster) -> None:
     """All instances of the shop hang but one, whose node is then drained."""
     machine = cluster.host_of("shop")
     _, *others = [process for host in cluster.machines for process in host.processes(TASKS["shop"])]
-    with cluster.fault("hung-instances", disturbs=("shop",)), _suspended(others):
+    with (
+        cluster.fault("hung-instances", disturbs=("shop",), explains=alerts.of_jobs("shop")),
+        _suspended(others),
+    ):
         pause(FAILOVER_S)
         with operations.draining(cluster, machine):
             pause(30)
@@ -127,10 +144,18 @@ def drain_beside_hung(cluster: Cluster) -> None:
 
 
 @contextmanager
-def _losing(cluster: Cluster, name: str, machine: Machine) -> Iterator[None]:
-    """The jobs with data on the machine wait for it, and the others fail over."""
+def _losing(
+    cluster: Cluster, name: str, machine: Machine, further: tuple[Explained, ...] = ()
+) -> Iterator[None]:
+    """The jobs with data on the machine wait for it, and the others fail over.
+
+    `further`: the alerts that the fault explains beyond those of any lost machine.
+    """
+    explains = cluster.alerts_of_losing(machine) + further
     with cluster.out_of_dns(machine):
-        with cluster.fault(name, machine, interrupts=cluster.bound_to(machine), disturbs=JOBS):
+        with cluster.fault(
+            name, machine, interrupts=cluster.bound_to(machine), disturbs=JOBS, explains=explains
+        ):
             yield
 
 
@@ -153,7 +178,8 @@ def power_loss_after_move(cluster: Cluster) -> None:
 
 
 def blackout(cluster: Cluster) -> None:
-    with cluster.fault("blackout", *cluster.machines, interrupts=JOBS):
+    explains = cluster.alerts_of_losing(*cluster.machines)
+    with cluster.fault("blackout", *cluster.machines, interrupts=JOBS, explains=explains):
         at_once(Machine.lose_power, cluster.machines)
         pause(5)
         at_once(Machine.boot, cluster.machines)
@@ -163,8 +189,8 @@ def blackout(cluster: Cluster) -> None:
 # ---- disks ----
 
 
-def _fill(cluster: Cluster, name: str, machine: Machine, disk: Disk) -> None:
-    with cluster.fault(name, machine, interrupts=cluster.bound_to(machine)):
+def _fill(cluster: Cluster, name: str, machine: Machine, disk: Disk, explains: tuple[Explained, ...]) -> None:
+    with cluster.fault(name, machine, interrupts=cluster.bound_to(machine), explains=explains):
         disk.fill()
         pause(BRIEF_S)
         disk.free()
@@ -172,35 +198,43 @@ def _fill(cluster: Cluster, name: str, machine: Machine, disk: Disk) -> None:
 
 def full_disk(cluster: Cluster) -> None:
     machine = cluster.victim()
-    _fill(cluster, "full-disk", machine, machine.root_disk)
+    explains = alerts.of_full_disk(machine.name) + alerts.of_jobs(*cluster.jobs_on(machine))
+    _fill(cluster, "full-disk", machine, machine.root_disk, explains)
 
 
 def full_data_disk(cluster: Cluster) -> None:
     machine = cluster.victim()
-    _fill(cluster, "full-data-disk", machine, machine.data_disk)
+    explains = (
+        alerts.of_node(machine.name, "disk") + alerts.VOLUMES + alerts.of_jobs(*cluster.bound_to(machine))
+    )
+    _fill(cluster, "full-data-disk", machine, machine.data_disk, explains)
 
 
 def missing_disk(cluster: Cluster) -> None:
     """A machine boots without the disk of its volumes, and later with it."""
     machine = cluster.victim()
-    with _losing(cluster, "missing-disk", machine):
+    with _losing(cluster, "missing-disk", machine, alerts.of_node(machine.name, "disk")):
         machine.lose_power()
         machine.boot(has_data_disk=False)
         pause(LONG_S)
-        with cluster.fault("power-loss", disturbs=JOBS):
+        with cluster.fault("power-loss", disturbs=JOBS, explains=cluster.alerts_of_losing(machine)):
             machine.lose_power()
             machine.boot()
 
 
 # ---- the network ----
 
+#: an ingress node that is cut off from the instances sees every route fail.
+_FAILING_ROUTES = alerts.of_jobs(*ROUTED)
+
 
 def partition(cluster: Cluster) -> None:
     """A machine reaches no other."""
     machine = cluster.victim()
     ports = f'"{machine.name}-*"'
-    with _losing(cluster, "partition", machine), network.dropping(f"iifname {ports}", f"oifname {ports}"):
-        pause(BRIEF_S)
+    with _losing(cluster, "partition", machine, _FAILING_ROUTES):
+        with network.dropping(f"iifname {ports}", f"oifname {ports}"):
+            pause(BRIEF_S)
 
 
 def broken_link(cluster: Cluster) -> None:
@@ -208,7 +242,10 @@ def broken_link(cluster: Cluster) -> None:
     sender = cluster.victim()
     receiver = next(machine for machine in cluster.machines if machine is not sender)
     interrupts = cluster.bound_to(sender) + cluster.bound_to(receiver)
-    with cluster.fault("broken-link", sender, receiver, interrupts=interrupts, disturbs=JOBS):
+    explains = cluster.alerts_of_losing(sender, receiver) + _FAILING_ROUTES
+    with cluster.fault(
+        "broken-link", sender, receiver, interrupts=interrupts, disturbs=JOBS, explains=explains
+    ):
         with network.dropping(f'iifname "{sender.name}-*" oifname "{receiver.name}-*"'):
             pause(BRIEF_S)
 
@@ -216,7 +253,12 @@ def broken_link(cluster: Cluster) -> None:
 def lost_quorum(cluster: Cluster) -> None:
     """The agents do not reach each other, but the tasks do. Only a leader launches periodic jobs."""
     control_plane = "meta l4proto { tcp, udp } th dport { 4647, 4648, 4650 }"
-    with cluster.fault("lost-quorum", interrupts=("report",)), network.dropping(control_plane):
+    names = [machine.name for machine in cluster.machines]
+    explains = alerts.QUORUM + alerts.of_silent(*names) + alerts.of_jobs("report")
+    with (
+        cluster.fault("lost-quorum", interrupts=("report",), explains=explains),
+        network.dropping(control_plane),
+    ):
         pause(BRIEF_S)
     pause(_GRACE_S)
 
@@ -226,7 +268,9 @@ def changed_address(cluster: Cluster) -> None:
     machine = cluster.victim()
     other = f"{network.SUBNETS['lan']}.99"
 
-    with _losing(cluster, "changed-address", machine):
+    with _losing(
+        cluster, "changed-address", machine, _FAILING_ROUTES + alerts.of_node(machine.name, "network")
+    ):
         machine.set_private_address(other)
         pause(LONG_S)
         machine.set_private_address(machine.private_address)
@@ -256,7 +300,8 @@ _DAMAGES = {
 
 def restart_networkd(cluster: Cluster) -> None:
     """As an upgrade of systemd or `netplan apply` does."""
-    with cluster.fault("restart-networkd", disturbs=_ROUTED, failover_s=_REPAIR_S):
+    # it explains no alert, because the repair takes less time than a notifier waits
+    with cluster.fault("restart-networkd", disturbs=ROUTED, failover_s=_REPAIR_S):
         at_once(lambda machine: machine.run("systemctl", "try-restart", "systemd-networkd"), cluster.machines)
         pause(2 * _REPAIR_S)
 
@@ -267,7 +312,8 @@ def break_network(cluster: Cluster) -> None:
     for part, command in _DAMAGES.items():
         machine = cluster.host_of(job)
         variables = _links_of(machine, job)
-        with cluster.fault("break-network", disturbs=_ROUTED, failover_s=_REPAIR_S):
+        explains = alerts.of_node(machine.name, "network") + _FAILING_ROUTES
+        with cluster.fault("break-network", disturbs=ROUTED, failover_s=_REPAIR_S, explains=explains):
             cluster.timeline.remark(f"{machine.name} loses {part}")
             machine.shell(f"{variables}; {command}")
             pause(_REPAIR_S + 5)
@@ -301,7 +347,7 @@ def _replace_worker(cluster: Cluster) -> None:
 
 
 def purged_variable(cluster: Cluster) -> None:
-    with cluster.fault("purged-variable", interrupts=("worker",)):
+    with cluster.fault("purged-variable", interrupts=("worker",), explains=alerts.of_jobs("worker")):
         try:
             cluster.encamp("var purge worker/queue")
             _replace_worker(cluster)
@@ -311,7 +357,7 @@ def purged_variable(cluster: Cluster) -> None:
 
 
 def hanging_prestart(cluster: Cluster) -> None:
-    with cluster.fault("hanging-prestart", interrupts=("worker",)):
+    with cluster.fault("hanging-prestart", interrupts=("worker",), explains=alerts.of_jobs("worker")):
         cluster.clients.outside.is_queue_ready = False
         try:
             _replace_worker(cluster)

@@ -43,7 +43,13 @@ def replace_dead(cluster: Cluster) -> None:
     if machine is None:
         raise Refusal("every machine has data")
     with cluster.out_of_dns(machine):
-        with cluster.fault("power-loss", machine, interrupts=("worker", "report"), disturbs=("shop", "db")):
+        with cluster.fault(
+            "power-loss",
+            machine,
+            interrupts=("worker", "report"),
+            disturbs=("shop", "db"),
+            explains=cluster.alerts_of_losing(machine),
+        ):
             machine.lose_power()
             pause(60)
             cluster.encamp(f"cluster remove -yes {machine.name}")

@@ -9,12 +9,13 @@ from datetime import UTC, datetime
 
 import psutil
 
-from tests.chaos import audits
+from tests.chaos import alerts, audits
 from tests.chaos.checks import RESTART_S
 from tests.chaos.clients import SLOW_REQUEST_S
 from tests.chaos.cluster import COUNTS, TASKS, VOLUMES, Cluster
 from tests.chaos.machine import Machine
 from tests.chaos.programs import Failure, Refusal, expect, pause, retry, wait_until
+from tests.chaos.timeline import Explained
 
 
 def quiet(_: Cluster) -> None:
@@ -34,9 +35,9 @@ def run_shop(cluster: Cluster, options: str = "") -> str:
 
 
 @contextmanager
-def _changing_shop(cluster: Cluster, name: str, alerts: tuple[str, ...] = ()) -> Iterator[None]:
+def _changing_shop(cluster: Cluster, name: str, explains: tuple[Explained, ...] = ()) -> Iterator[None]:
     """Ends with the plain job file, whatever has become of the change."""
-    with cluster.operation(name, alerts=alerts):
+    with cluster.operation(name, changes=("shop",), explains=explains):
         try:
             yield
         finally:
@@ -76,7 +77,7 @@ def canary(cluster: Cluster) -> None:
 
 def failing_version(cluster: Cluster) -> None:
     """The new version hangs before it listens."""
-    with _changing_shop(cluster, "failing-version", alerts=("shop",)):
+    with _changing_shop(cluster, "failing-version", alerts.of_failed_work("shop")):
         try:
             cluster.encamp(run_shop(cluster, "-var start_s=9999 -var deadline_s=40"))
         except Refusal:
@@ -98,7 +99,7 @@ def scale(cluster: Cluster) -> None:
 
 def restart(cluster: Cluster) -> None:
     before = cluster.processes_of("shop")
-    with cluster.operation("restart"):
+    with cluster.operation("restart", changes=("shop",)):
         cluster.encamp("job restart shop")
         expect("the end of the old processes", lambda: before.isdisjoint(cluster.processes_of("shop")))
 
@@ -141,7 +142,7 @@ def _oldest_instance(cluster: Cluster) -> psutil.Process:
 def sick(cluster: Cluster) -> None:
     """The oldest instance fails its check. An operation that does not replace it must wait for its recovery."""
     process = _oldest_instance(cluster)
-    with cluster.operation("sick", alerts=("shop",)), suppress(psutil.NoSuchProcess):
+    with cluster.operation("sick", explains=alerts.of_jobs("shop")), suppress(psutil.NoSuchProcess):
         process.send_signal(signal.SIGUSR1)
         wait_until(lambda: not process.is_running(), 60)
         process.send_signal(signal.SIGUSR2)
@@ -153,7 +154,7 @@ def sick(cluster: Cluster) -> None:
 @contextmanager
 def draining(cluster: Cluster, machine: Machine) -> Iterator[None]:
     """Jobs with volumes stay. The worker has one instance, so it stops when it moves."""
-    with cluster.operation("drain", interrupts=("worker",)):
+    with cluster.operation("drain", interrupts=("worker",), changes=cluster.jobs_on(machine)):
         try:
             cluster.encamp(f"node drain -enable -no-deadline -detach -yes {machine.name}")
             yield
@@ -177,7 +178,8 @@ def drain(cluster: Cluster) -> None:
 def evacuate(cluster: Cluster) -> None:
     """A drain that also moves the volumes."""
     machine = cluster.victim()
-    with cluster.operation("evacuate", interrupts=("worker", *cluster.bound_to(machine))):
+    interrupts = ("worker", *cluster.bound_to(machine))
+    with cluster.operation("evacuate", interrupts=interrupts, changes=cluster.jobs_on(machine)):
         try:
             cluster.encamp(f"node drain -enable -move-volumes -yes {machine.name}")
             _wait_until_gone(cluster, machine, *TASKS)
@@ -191,7 +193,7 @@ def rebalance(cluster: Cluster) -> None:
     pause(10)
     wait_until(cluster.is_whole, 120)
     pause(10)
-    with cluster.operation("rebalance", interrupts=("worker",)):
+    with cluster.operation("rebalance", interrupts=("worker",), changes=("shop",)):
         before = cluster.processes_of("shop")
         cluster.encamp("operator rebalance -repair -even -yes")
         if len(cluster.timeline.steps) == 2:  # beside other work, there may be nothing that can move
@@ -214,7 +216,7 @@ def reboot(cluster: Cluster) -> None:
 def _competing(cluster: Cluster) -> Iterator[None]:
     """Another job takes all room on the database's node, and waits for more."""
     machine = cluster.host_of("db")
-    with cluster.operation("compete", alerts=("greedy",)):
+    with cluster.operation("compete", explains=alerts.of_failed_work("greedy")):
         try:
             cluster.encamp(f"job run -detach -var node={machine.name} greedy.nomad.hcl")
             pause(5)

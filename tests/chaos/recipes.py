@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.chaos import membership, network, operations
+from tests.chaos import alerts, membership, network, operations
 from tests.chaos.clients import SLOW_REQUEST_S
 from tests.chaos.cluster import Cluster, postgres_programs
 from tests.chaos.machine import Machine
@@ -45,7 +45,8 @@ def patch_all(cluster: Cluster) -> None:
 
 def off_and_on(cluster: Cluster) -> None:
     switch_off, *afterwards = blocks_of(cluster, "Switch the cluster off and on")
-    with cluster.fault("off-and-on", interrupts=JOBS):
+    explains = cluster.alerts_of_losing(*cluster.machines)
+    with cluster.fault("off-and-on", interrupts=JOBS, explains=explains):
         Reader(cluster).follow(switch_off)
         at_once(Machine.boot, cluster.machines)
         Reader(cluster).follow(*afterwards)
@@ -70,7 +71,11 @@ def replace_machine(cluster: Cluster) -> None:
     _leave_only_the_database_on(cluster, machine)
     *removal, joining = blocks_of(cluster, "Replace a dead machine")
     reader = Reader(cluster)
-    with cluster.out_of_dns(machine), cluster.fault("replace-machine", machine, interrupts=JOBS):
+    explains = cluster.alerts_of_losing(machine) + alerts.of_failed_work("db")
+    with (
+        cluster.out_of_dns(machine),
+        cluster.fault("replace-machine", machine, interrupts=JOBS, explains=explains),
+    ):
         # so that the backup has every acknowledged order
         cluster.encamp("job stop -yes db")
         expect("the end of PostgreSQL", lambda: not cluster.hosts_of("db"))

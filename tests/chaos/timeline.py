@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from itertools import groupby
 
 from tests.support.known_failures import Violation
@@ -13,6 +14,18 @@ from tests.support.known_failures import Violation
 JOBS = ("shop", "db", "notes", "worker", "report")
 #: to notice a lost machine or a crash, wait for the restart delay, and start a task.
 FAILOVER_S = 45
+
+
+@dataclass(frozen=True)
+class Explained:
+    """Alerts that a step rightly causes."""
+
+    #: of their ids.
+    pattern: str
+    #: they may be sent while the step lasts, and for this long after it.
+    lag_s: float
+    #: empty for the alerts about machines and the cluster.
+    job: str = ""
 
 
 @dataclass
@@ -28,8 +41,9 @@ class Step:
     #: jobs that may fail until encamp has noticed the fault and worked around it.
     disturbs: tuple[str, ...] = ()
     failover_s: float = FAILOVER_S
-    #: jobs about which an operation rightly causes an alert.
-    alerts: tuple[str, ...] = ()
+    explains: tuple[Explained, ...] = ()
+    #: further jobs that an operation works on, without interrupting them. A fault beside it can make that work fail.
+    changes: tuple[str, ...] = ()
     #: if the fault silences a node whose tasks keep running: how many of the shop's instances are elsewhere.
     instances_elsewhere: int | None = None
 
@@ -52,6 +66,20 @@ class Message:
     job: str
     status: str
     summary: str = ""
+
+
+@dataclass(frozen=True)
+class Excuse:
+    """Alerts, and the time of the step or outage that explains them."""
+
+    alerts: Explained
+    start_s: float
+    end_s: float
+
+    def covers(self, message: Message) -> bool:
+        if message.job != self.alerts.job or not fnmatchcase(message.id, self.alerts.pattern):
+            return False
+        return self.start_s <= message.time_s <= self.end_s + self.alerts.lag_s
 
 
 @dataclass(frozen=True)

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.chaos import checks, play, report
+from tests.chaos import alerts, checks, play, report
 from tests.chaos.play import Result
 from tests.chaos.programs import Crash, Failure, Refusal, run
 from tests.chaos.rounds import ACTIONS, ENDURANCE, RECIPES, Round, random_rounds
@@ -18,7 +18,7 @@ DEPLOY = Step("deploy", 10, 100)
 BACKUP = Step("backup", 10, 20, interrupts=("db",))
 HUNG_AGENT = Step("suspend-agent", 10, 80, is_fault=True)
 CRASH = Step("kill-db", 10, 200, is_fault=True, disturbs=("db",))
-POWER_LOSS = Step("power-loss", 10, 200, is_fault=True, interrupts=("db",))
+POWER_LOSS = Step("power-loss", 10, 200, is_fault=True, interrupts=("db",), explains=alerts.of_jobs("db"))
 
 
 def timeline(steps, down=(), job="db", **more):
@@ -103,7 +103,51 @@ def test_a_job_that_is_down_is_not_listed_as_healthy(time_s, expected):
 
 def test_an_alert_needs_a_cause():
     assert found([BACKUP], range(11, 20), messages=[alert(90)]) == ["false-alarm"]
-    assert found([Step("failing-version", 10, 60, alerts=("db",))], messages=[alert(90)]) == []
+    assert found([Step("failing-version", 10, 60, explains=alerts.of_jobs("db"))], messages=[alert(90)]) == []
+
+
+@pytest.mark.parametrize(
+    ("time_s", "id_", "job", "is_explained"),
+    [
+        (80, "node/m2/down/8a1f03c2", "", True),
+        (80, "cluster/server/m2", "", True),
+        (80, "job/default/notes", "notes", True),
+        (80, "route/notes.example.com/unavailable", "notes", True),
+        (80, "node/m3/down/4c1f09ab", "", False),
+        (80, "node/m2/disk", "", False),
+        (80, "cluster/quorum", "", False),
+        (80, "job/default/worker", "worker", False),
+        (80, "route/shop.example.com/errors", "shop", False),
+        (80, "job/default/notes/oom", "notes", False),
+        (80, "route/notes.example.com/certificate", "notes", False),
+        (5, "node/m2/down/8a1f03c2", "", False),
+        (250, "node/m2/down/8a1f03c2", "", True),
+        (251, "node/m2/down/8a1f03c2", "", False),
+        (310, "job/default/notes", "notes", True),
+        (311, "job/default/notes", "notes", False),
+    ],
+)
+def test_a_fault_explains_only_its_machine_jobs_and_kinds_of_alert_for_a_time(time_s, id_, job, is_explained):
+    fault = Step(
+        "power-loss", 10, 100, is_fault=True, explains=alerts.of_silent("m2") + alerts.of_jobs("notes")
+    )
+    expected = [] if is_explained else ["false-alarm"]
+    assert found([fault], messages=[Message(time_s, id_, job, "firing")]) == expected
+
+
+@pytest.mark.parametrize(
+    ("start_s", "job", "is_explained"),
+    [(20, "shop", True), (20, "notes", False), (160, "shop", True), (180, "shop", False)],
+)
+def test_a_fault_explains_the_failure_of_an_operation_that_meets_it(start_s, job, is_explained):
+    deploy = Step("deploy", start_s, 200, changes=("shop",))
+    failure = Message(220, f"deployment/default/{job}", job, "firing")
+    assert found([HUNG_AGENT, deploy], messages=[failure]) == ([] if is_explained else ["false-alarm"])
+
+
+@pytest.mark.parametrize(("time_s", "expected"), [(90, []), (300, ["false-alarm"])])
+def test_an_outage_explains_the_alerts_of_its_job_for_a_time(time_s, expected):
+    assert found([BACKUP], range(11, 60), messages=[alert(time_s)]) == expected
 
 
 def test_an_outage_lasts_until_the_next_success_or_the_end():
