@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from tests.chaos.timeline import Explained
+from tests.chaos.timeline import QUIET_JOB, Explained
 
 #: a machine is examined once a minute, the notifier's `after` is another, and messages are 30 s apart.
 MACHINE_LAG_S = 150
 #: a job has 90 s to recover, and its alert is sent again two minutes after it has become a warning.
 JOB_LAG_S = 210
+#: no later request may show that a quiet route works again. An alert without fresh evidence ends within this time.
+QUIET_LAG_S = 300
 
 #: what the leader can say about a machine that it does not hear.
 _SILENT = ("down/*", "flapping", "agent", "ingress")
@@ -41,7 +43,8 @@ def of_outage(job: str) -> tuple[Explained, ...]:
     """The job lacks instances, or its requests fail."""
     patterns = [f"job/default/{job}", f"job/default/{job}/waiting", "launch/*"]
     patterns += [f"route/*/{kind}" for kind in _ROUTE_FAILURES]
-    explained = [Explained(pattern, JOB_LAG_S, job) for pattern in patterns]
+    lag_s = QUIET_LAG_S if job == QUIET_JOB else JOB_LAG_S
+    explained = [Explained(pattern, lag_s, job) for pattern in patterns]
     if job == "db":
         # the orders pass through the shop's route
         explained.append(Explained("route/*/errors", JOB_LAG_S, "shop"))

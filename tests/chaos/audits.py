@@ -1,4 +1,4 @@
-"""Compares the data and the open ports with what the clients were promised: the last two guarantees."""
+"""Compares the data, the open ports and the probes with what the clients were promised."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from tests.chaos.cluster import VOLUMES, Cluster, postgres_programs
 from tests.chaos.machine import PUBLIC_PORTS, SHARE, Machine
 from tests.chaos.programs import Failure, Refusal, retry, run
 from tests.chaos.sandbox import WORK
+from tests.chaos.timeline import QUIET_JOB
 from tests.support import s3
 
 
@@ -143,6 +144,17 @@ def ports(cluster: Cluster) -> None:
             cluster.timeline.report(
                 5, "open-port", machine.name, f"open at its public address: {', '.join(accepting)}"
             )
+
+
+def probes(cluster: Cluster) -> None:
+    """The quiet job declares no check, so only its visitors may send it a GET."""
+    strangers = cluster.clients.outside.strangers
+    count = len(strangers)
+    if count:
+        message = f"it got {count} requests that it has not declared, the first: {strangers[0]}"
+        cluster.timeline.report(2, "undeclared-get", QUIET_JOB, message)
+    # each is reported in one round only
+    del strangers[:count]
 
 
 def lookups(cluster: Cluster) -> None:

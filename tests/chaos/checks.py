@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from tests.chaos import alerts
-from tests.chaos.timeline import FAILOVER_S, JOBS, Excuse, Message, Outage, Request, Step, Timeline
+from tests.chaos.timeline import FAILOVER_S, JOBS, QUIET_JOB, Excuse, Message, Outage, Request, Step, Timeline
 from tests.support.known_failures import Violation
 
 #: to start a task that an operation has stopped.
@@ -132,16 +132,28 @@ def _shown_as_healthy(timeline: Timeline, outage: Outage) -> Iterator[Violation]
 
 
 def _false_alarms(timeline: Timeline) -> Iterator[Violation]:
-    valid = list(excuses(timeline))
+    excuses = list(_excuses(timeline))
     for message in timeline.messages:
         if message.status == "resolved":
             continue
-        if not any(excuse.covers(message) for excuse in valid):
+        if not any(excuse.covers(message) for excuse in excuses):
             text = f"{message.id} was sent without a cause: {message.summary}"
             yield timeline.violation(2, "false-alarm", message.job or "cluster", message.time_s, text)
 
 
-def excuses(timeline: Timeline) -> Iterator[Excuse]:
+def next_timeline(previous: Timeline) -> Timeline:
+    """That of the next round. It inherits the excuses of the quiet route, whose visits outlast a round."""
+    timeline = Timeline()
+    elapsed_s = timeline.zero_s - previous.zero_s
+    for excuse in _excuses(previous):
+        if excuse.alerts.job == QUIET_JOB:
+            shifted = Excuse(excuse.alerts, excuse.start_s - elapsed_s, excuse.end_s - elapsed_s)
+            timeline.inherited_excuses.append(shifted)
+    return timeline
+
+
+def _excuses(timeline: Timeline) -> Iterator[Excuse]:
+    yield from timeline.inherited_excuses
     for step in timeline.steps:
         for alert in step.explains:
             yield Excuse(alert, step.start_s, step.end_s)

@@ -1,4 +1,4 @@
-"""The users of the five jobs. They never retry, and write what they see into the timeline."""
+"""The steady users of five jobs. They never retry, and write what they see into the timeline."""
 
 from __future__ import annotations
 

@@ -24,6 +24,7 @@ from tests.chaos.machine import FIREWALLS, Machine
 from tests.chaos.programs import Failure, at_once, retry, run, wait_until
 from tests.chaos.sandbox import WORK, Cgroup
 from tests.chaos.timeline import JOBS, Explained, Step, Timeline
+from tests.chaos.visitors import Visitors
 from tests.support import s3
 from tests.support.images import busybox_tar
 
@@ -33,13 +34,14 @@ TASKS = {
     "db": "postgres -D /pg/data",
     "notes": "httpd -f",
     "worker": "local/worker.sh",
+    "media": "local/media.py",
 }
 #: the jobs whose requests pass through the ingress nodes and the mesh.
-ROUTED = ("shop", "db", "notes")
+ROUTED = ("shop", "db", "notes", "media")
 #: the volumes of the database.
 VOLUMES = ("wal", "pg")
 #: how many allocations each service has at rest.
-COUNTS = {"shop": 3, "db": 1, "notes": 2, "worker": 1}
+COUNTS = {"shop": 3, "db": 1, "notes": 2, "worker": 1, "media": 2}
 
 _HERE = Path(__file__).parent
 
@@ -125,6 +127,7 @@ class Cluster:
             "notes/compose.yaml",
             "worker.nomad.hcl",
             "report.nomad.hcl",
+            "media.nomad.hcl",
         ]
         at_once(self.encamp, [f"job run {file}" for file in files])
         # a new host name has a certificate from this authority until the ordered one arrives
@@ -135,6 +138,9 @@ class Cluster:
                 raise Failure(f"the jobs were deployed, but do not all serve their clients: {errors}")
         # the rounds meet a cluster that has been running for a while
         at_once(Machine.sync, self.machines)
+        visitors = Visitors(self.clients, self.machines)
+        visitors.open_first_pages()
+        self._cleanup.enter_context(visitors)
 
     def _fill_share(self) -> None:
         values = {

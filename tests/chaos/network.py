@@ -17,7 +17,14 @@ OUTSIDE = f"{SUBNETS['wan']}.254"
 RESOLVER = f"{SUBNETS['lan']}.254"
 MACHINES = (1, 2, 3)
 UI_HOST_NAME = "encamp.example.com"
-HOST_NAMES = ("shop.example.com", "store.example.com", "www.example.com", "notes.example.com", UI_HOST_NAME)
+HOST_NAMES = (
+    "shop.example.com",
+    "store.example.com",
+    "www.example.com",
+    "notes.example.com",
+    "media.example.com",
+    UI_HOST_NAME,
+)
 ACME_DIRECTORY = f"https://{OUTSIDE}:14000/dir"
 #: the certificate of that address and its key, and the root of those that the authority issues.
 ACME_CERTIFICATE = WORK / "acme.pem"

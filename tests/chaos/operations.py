@@ -193,7 +193,7 @@ def rebalance(cluster: Cluster) -> None:
     pause(10)
     wait_until(cluster.is_whole, 120)
     pause(10)
-    with cluster.operation("rebalance", interrupts=("worker",), changes=("shop",)):
+    with cluster.operation("rebalance", interrupts=("worker",), changes=("shop", "media")):
         before = cluster.processes_of("shop")
         cluster.encamp("operator rebalance -repair -even -yes")
         if len(cluster.timeline.steps) == 2:  # beside other work, there may be nothing that can move

@@ -6,12 +6,12 @@ import time
 from functools import partial
 from typing import NamedTuple
 
-from tests.chaos import audits, checks
+from tests.chaos import alerts, audits, checks
 from tests.chaos.clients import Repeated
 from tests.chaos.cluster import COUNTS, Cluster
 from tests.chaos.programs import Failure, Refusal, at_once, pause, retry, wait_until
 from tests.chaos.rounds import ACTIONS, Round
-from tests.chaos.timeline import JOBS, Timeline
+from tests.chaos.timeline import JOBS, QUIET_JOB, Timeline
 
 #: a job that does not return must be watched until its alert is due.
 _WATCH_S = checks.ALERT_S + 10
@@ -28,7 +28,7 @@ class Result(NamedTuple):
 
 
 def play(cluster: Cluster, round_: Round) -> Result:
-    timeline = cluster.clients.timeline = Timeline()
+    timeline = cluster.clients.timeline = checks.next_timeline(cluster.timeline)
     cluster.target = round_.target
     allocations = cluster.values_in("notes", "NOMAD_ALLOC_ID")
     with cluster.clients.watching(), Repeated(partial(audits.single_writer, cluster), 2):
@@ -47,6 +47,7 @@ def play(cluster: Cluster, round_: Round) -> Result:
         if cluster.clients.is_served("notes"):
             audits.mounts(cluster, allocations)
         audits.ports(cluster)
+        audits.probes(cluster)
     timeline.violations += checks.violations(timeline)
     return Result(round_, timeline, timeline.now_s(), is_clean)
 
@@ -106,11 +107,15 @@ def _resolves_alerts(cluster: Cluster) -> bool:
     for step in timeline.steps:
         if step.is_fault and step.end_s - step.start_s >= checks.NOTICEABLE_S:
             pause(max(0, step.start_s + _WATCH_S - timeline.now_s()))
-    if wait_until(lambda: not checks.open_alerts(timeline.messages), _RESOLVE_S):
-        return True
-    for alert in checks.open_alerts(timeline.messages):
+    recovered_s = timeline.now_s()
+    wait_until(lambda: not checks.open_alerts(timeline.messages), _RESOLVE_S)
+    if all(alert.job == QUIET_JOB for alert in checks.open_alerts(timeline.messages)):
+        # its alert may first have to run out of evidence
+        wait_until(lambda: not checks.open_alerts(timeline.messages), alerts.QUIET_LAG_S)
+    unresolved = checks.open_alerts(timeline.messages)
+    for alert in unresolved:
         # from its third return on, the manual lets an alert stay open for longer than we wait
         if cluster.clients.firings[alert.id] < 3:
-            message = f"{alert.id} is still open {_RESOLVE_S} s after the recovery"
+            message = f"{alert.id} is still open {timeline.now_s() - recovered_s:.0f} s after the recovery"
             timeline.report(2, "unresolved-alert", alert.job or "cluster", message)
-    return False
+    return not unresolved

@@ -10,8 +10,10 @@ from itertools import groupby
 
 from tests.support.known_failures import Violation
 
-#: the jobs that have a client.
+#: the jobs that have a steady client.
 JOBS = ("shop", "db", "notes", "worker", "report")
+#: the job behind the quiet route, whose visitors stay for minutes.
+QUIET_JOB = "media"
 #: to notice a lost machine or a crash, wait for the restart delay, and start a task.
 FAILOVER_S = 45
 
@@ -113,6 +115,8 @@ class Timeline:
     requests: list[Request] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
     health: list[Health] = field(default_factory=list)
+    #: from earlier rounds.
+    inherited_excuses: list[Excuse] = field(default_factory=list)
     #: commands and details, only for readers.
     remarks: list[tuple[float, str]] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)

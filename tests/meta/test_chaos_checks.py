@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.chaos import alerts, checks, play, report
+from tests.chaos import alerts, audits, checks, play, report
 from tests.chaos.play import Result
 from tests.chaos.programs import Crash, Failure, Refusal, run
 from tests.chaos.rounds import ACTIONS, ENDURANCE, RECIPES, Round, random_rounds
@@ -148,6 +148,35 @@ def test_a_fault_explains_the_failure_of_an_operation_that_meets_it(start_s, job
 @pytest.mark.parametrize(("time_s", "expected"), [(90, []), (300, ["false-alarm"])])
 def test_an_outage_explains_the_alerts_of_its_job_for_a_time(time_s, expected):
     assert found([BACKUP], range(11, 60), messages=[alert(time_s)]) == expected
+
+
+@pytest.mark.parametrize(
+    ("harmed", "job", "time_s", "is_explained"),
+    [
+        ("media", "media", 200, True),
+        ("media", "media", 290, False),
+        ("shop", "media", 10, False),
+        ("shop", "shop", 10, False),
+    ],
+)
+def test_only_the_quiet_route_is_excused_by_a_fault_of_an_earlier_round(harmed, job, time_s, is_explained):
+    earlier = Timeline([Step("kill-caddy", 10, 30, is_fault=True, explains=alerts.of_jobs(harmed))])
+    earlier.zero_s -= 50
+    later = checks.next_timeline(checks.next_timeline(earlier))
+    later.messages.append(Message(time_s, f"route/{job}.example.com/errors", job, "firing"))
+    assert [violation.check for violation in checks.violations(later)] == (
+        [] if is_explained else ["false-alarm"]
+    )
+
+
+def test_a_get_that_no_visitor_has_sent_is_reported_once():
+    cluster = Mock(timeline=Timeline())
+    cluster.clients.outside.strangers = ["GET / from encamp"]
+    audits.probes(cluster)
+    audits.probes(cluster)
+    [violation] = cluster.timeline.violations
+    assert violation.check == "undeclared-get"
+    assert "GET / from encamp" in violation.message
 
 
 def test_an_outage_lasts_until_the_next_success_or_the_end():
