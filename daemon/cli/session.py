@@ -16,7 +16,7 @@ from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.cli.text import Block
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, split_addresses
 
 Q = TypeVar("Q")
@@ -119,7 +119,7 @@ class Session:
                 with self.console.patience(f"the agent to respond to {method.name}", asked_s):
                     return self._aged(self._connection.call(method, request, timeout_s=timeout_s))
             except NotFound as error:
-                if error.message.startswith(UNKNOWN_METHOD):
+                if "unknown_method" in error.details:
                     raise Unavailable(
                         f"a server does not support this command yet; {self._upgrade_advice()}", too_old=True
                     ) from None

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from daemon.model.errors import (
-    UNKNOWN_METHOD,
     Conflict,
     EncampError,
     InvalidInput,
@@ -71,7 +70,7 @@ def http_error(error: EncampError, missing: str = "") -> HttpError:
     """What a client gets for an error. `missing`: Nomad's text for an object that does not exist."""
     if known := _REASONS.get(error.details.get("reason", "")):
         return HttpError(known[0], known[1].format(message=error.message, **error.details), error.message)
-    if error.message.startswith(UNKNOWN_METHOD):
+    if "unknown_method" in error.details:
         return not_upgraded()
     if error.details.get("lost"):
         return HttpError(503, f"{error.message}; {OUTCOME_UNKNOWN}")

@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-#: begins the message of NotFound for an operation that an agent does not know. Released agents send no other sign.
-UNKNOWN_METHOD = "no such RPC method"
-
 
 class EncampError(Exception):
     """Base class of all errors that callers of encamp should handle."""
@@ -108,6 +105,14 @@ def check(condition: bool, what: str, **facts: Any) -> None:
     if not condition:
         listed = ", ".join(f"{key}={value!r}" for key, value in facts.items())
         raise InvariantBroken(f"{what} ({listed})" if listed else what, **facts)
+
+
+def unknown_method(name: str) -> NotFound:
+    """The error for an operation that this agent does not know."""
+    # callers up to version 0.5 match on the beginning
+    return NotFound(
+        f"no such RPC method: {name!r}; the caller may be newer than this agent", unknown_method=name
+    )
 
 
 def index_conflict(job_id: str, expected: int | None, current: int) -> Conflict | None:

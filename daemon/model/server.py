@@ -7,8 +7,6 @@ from daemon.model.base import Wire
 #: shown for a server without a key file, which opens no RPC port. To Nomad's clients, no address means no leader.
 UNOPENED_ADDRESS = "127.0.0.1:4647"
 
-#: in the error of a server that has no leader for this reason.
-REMOVED = "this server was removed from its cluster"
 REJOIN_ADVICE = (
     "to bring this machine back, run `encamp uninstall -purge -keep-program` and `encamp cluster join` on it; "
     "if it was set up by hand, stop its agent, move its data_dir away, and start it again as a new server"

@@ -11,6 +11,7 @@ from typing import ClassVar
 
 from msgspec.structs import asdict, replace
 
+from daemon.model import older_texts
 from daemon.model.base import NS_PER_S, Strict, Wire
 from daemon.model.errors import EncampError, InvalidInput
 
@@ -130,7 +131,7 @@ def index_of(keys: Iterable[RootKey]) -> int:
 
 def is_path_too_new(error: EncampError) -> bool:
     """Whether a server of version 0.2 has refused a path that is valid now. That version allowed no dots."""
-    if " is no path of a variable: " not in error.message:
+    if not older_texts.refuses_variable_path(error.message):
         return False
     try:
         check_path(str(error.details.get("path", "")))

@@ -39,7 +39,7 @@ from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
 from daemon.api.rights import Rights, needed
 from daemon.model.base import decode, encode
-from daemon.model.errors import UNKNOWN_METHOD, Conflict, InvalidInput, NotFound
+from daemon.model.errors import Conflict, InvalidInput, NotFound, unknown_method
 from daemon.rpc.large import LARGE_BYTES, question
 from daemon.rpc.stream import Stream, splice
 from daemon.rpc.timeouts import ANSWER_S
@@ -227,7 +227,7 @@ class Dispatcher:
         operation = OPERATIONS.get(name)
         handler = self._handlers.get(name)
         if operation is None:
-            raise NotFound(f"{UNKNOWN_METHOD}: {name!r}; the caller may be newer than this agent")
+            raise unknown_method(name)
         if handler is None or operation.is_stream != (stream is not None):
             raise NotFound(f"this agent does not serve {name}: it does not have the required role")
         if not operation.is_urgent:

@@ -18,6 +18,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.model import older_texts
 from daemon.model.errors import EncampError, InvalidInput, PeerFault, rebuild
 
 #: frames that a side may send before it needs more credit.
@@ -140,4 +141,6 @@ def decode_failure(data: bytes | memoryview) -> EncampError:
         failure = _failures.decode(data)
     except _UNREADABLE as error:
         return PeerFault(f"the peer reported a failure that cannot be read: {error}")
-    return rebuild(failure.code, failure.message, failure.details)
+    return rebuild(
+        failure.code, failure.message, older_texts.error_details(failure.message) | failure.details
+    )

@@ -24,7 +24,6 @@ from daemon.health.facts import LEVELS, Examined, Facts
 from daemon.health.findings import Finding, findings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
-from daemon.model.server import REMOVED
 
 #: without -all, nodes are examined in random order for this long.
 _NODES_S = 5.0
@@ -55,7 +54,7 @@ def _gather(session: Session, *, everything: bool) -> Facts:
         facts = Facts(time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=False).servers)
     except _FAILURES as error:
         # a removed server has no leader either, but recovering its quorum would split the cluster
-        if REMOVED in error.message:
+        if error.details.get("removed"):
             raise
         facts = Facts(
             time.time_ns(), session.call(SERVER_MEMBERS, allow_stale=True).servers, has_leader=False

@@ -28,7 +28,6 @@ from daemon.cli.settings import Settings, contexts_path
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.join_token import JoinTicket
-from daemon.model.server import REMOVED
 from daemon.node.identity import load_identity
 from daemon.node.network.programs import NAMESPACES
 from daemon.rpc.keys import read_keys
@@ -193,7 +192,7 @@ def _is_member(session: Session, config: AgentConfig) -> bool:
     try:
         servers = session.call(api.SERVER_MEMBERS, allow_stale=False).servers
     except EncampError as error:
-        if REMOVED in error.message:
+        if error.details.get("removed"):
             return False
         raise
     return any(server.name == config.name for server in servers)

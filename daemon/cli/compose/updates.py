@@ -24,7 +24,6 @@ from daemon.model.base import decode
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import (
-    UNKNOWN_METHOD,
     InvalidInput,
     NotFound,
     PermissionDenied,
@@ -124,7 +123,7 @@ def _level(session: Session) -> int:
         with session.stream(ALLOC_PULL, id="") as stream:
             stream.recv(CALL_S)
     except (NotFound, InvalidInput, PermissionDenied) as error:
-        if error.message.startswith(UNKNOWN_METHOD):
+        if "unknown_method" in error.details:
             return PULL_SINCE - 1
     return PULL_SINCE
 

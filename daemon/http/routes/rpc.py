@@ -18,7 +18,7 @@ from daemon.api.catalog import ACL_CHECK, OPERATIONS
 from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
 from daemon.model.base import decode, encode
-from daemon.model.errors import UNKNOWN_METHOD, NotFound, Unavailable
+from daemon.model.errors import Unavailable, unknown_method
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
 from daemon.rpc.large import LARGE_BYTES, question
@@ -44,7 +44,7 @@ class Forwarder(Dispatcher):
         """The agent's answer."""
         operation, client = OPERATIONS.get(name), self._exchange.client
         if operation is None:
-            raise NotFound(f"{UNKNOWN_METHOD}: {name[:80]!r}; the caller may be newer than this agent")
+            raise unknown_method(name[:80])
         if not isinstance(operation.needs, Capable):
             admit(name, operation.needs, Role.HTTP)
         if self._calls >= CALLS_MAX:

@@ -36,7 +36,6 @@ from daemon.api.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
 from daemon.model.alloc import Allocation
 from daemon.model.directories import examined, is_stable
 from daemon.model.errors import (
-    UNKNOWN_METHOD,
     Conflict,
     EncampError,
     InvalidInput,
@@ -484,7 +483,7 @@ class VolumeManager:
                 await self._server.call(NODE_REPORT_UNLISTED, request, timeout_s=NODE_REPORT_CALL_S)
                 return
             except EncampError as error:
-                if isinstance(error, InvalidInput) or error.message.startswith(UNKNOWN_METHOD):
+                if isinstance(error, InvalidInput) or "unknown_method" in error.details:
                     return
                 if wait_s == _REPORT_S:  # the first failure
                     log.warning("volume %s at %s has no record: %s", record.name, record.host_path, error)

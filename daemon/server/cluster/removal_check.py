@@ -15,7 +15,7 @@ import logging
 from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
-from daemon.model.server import REJOIN_ADVICE, REMOVED
+from daemon.model.server import REJOIN_ADVICE
 from daemon.server.clock import Clock
 from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
@@ -68,7 +68,8 @@ class RemovalCheck:
         if has_leader and not self._log.is_leader:
             return ""
         if engine.core.is_removed and not has_leader:
-            return f"{REMOVED}: use another server; {REJOIN_ADVICE}"
+            # commands up to version 0.5 match on these words
+            return f"this server was removed from its cluster: use another server; {REJOIN_ADVICE}"
         cluster_id = self._log.cluster_id
         for server_id in self._ids_to_ask():
             if verdict := await self._ask_if_recovered(server_id, cluster_id):

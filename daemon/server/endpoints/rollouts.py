@@ -63,6 +63,8 @@ class RolloutEndpoints:
             advice = ""
             if isinstance(error, PermissionDenied) and request.token:
                 advice = "; a job in several regions needs a global token with the right in each"
+            # the caller would take that for a statement about its own region
+            error.details.pop("unknown_method", None)
             raise rebuild(error.code, f"region {region!r}: {error.message}{advice}", error.details) from error
 
     async def register(self, request: api.JobRegisterRequest, call: Call) -> api.JobRegisterResponse:

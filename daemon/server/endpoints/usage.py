@@ -13,7 +13,7 @@ from daemon.api import usage as api
 from daemon.api.access import Caller, Role
 from daemon.api.ingress import ROUTE_USAGE, RoutePoint, RouteUsageQuery, RouteUsageResponse
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import UNKNOWN_METHOD, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.model.ingress import Requests
 from daemon.model.job import Job
 from daemon.model.job_kinds import is_system
@@ -208,7 +208,7 @@ class UsageEndpoints:
                 except TimeoutError:
                     continue
                 except EncampError as error:
-                    is_old = error.message.startswith(UNKNOWN_METHOD)
+                    is_old = "unknown_method" in error.details
                     problems[node_id] = (
                         "its version of encamp keeps no usage history" if is_old else error.message
                     )

@@ -74,7 +74,7 @@ class Relay:
 def _cannot_relay(operation: Operation[Any, Any], error: EncampError) -> bool:
     """True when that server cannot be reached, has no leader either, or is too old to know the operation."""
     if isinstance(error, NotFound):
-        return api.SERVER_RELAY.name in error.message
+        return error.details.get("unknown_method") == api.SERVER_RELAY.name
     details = error.details
     is_lost = bool(details.get("lost")) and operation.may_retry(has_id=True)
     return is_lost or bool(details.get("no_leader") or details.get("unsent"))

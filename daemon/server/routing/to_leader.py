@@ -324,7 +324,9 @@ class LeaderRouter:
         if not log.cluster_id:
             return Unavailable("no leader: this server has not joined a cluster yet", retry_after_s=1)
         if self._why_leaderless():
-            return Unavailable(f"no leader: {self._why_leaderless()}", no_leader=True)
+            return Unavailable(
+                f"no leader: {self._why_leaderless()}", no_leader=True, removed=log.core.is_removed
+            )
         if log.full is not None:
             return Unavailable(
                 f"no leader: this server cannot take part in an election: {log.full}",

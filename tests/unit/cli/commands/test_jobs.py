@@ -14,7 +14,7 @@ from daemon.api import catalog as api
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
-from daemon.model.errors import UNKNOWN_METHOD, Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
@@ -462,7 +462,7 @@ def test_stop_never_guesses(agent: ScriptedAgent, encamp: Encamp) -> None:
 
 
 def unknown_method(_request):
-    raise NotFound(f"{UNKNOWN_METHOD}: 'Job.Restart'")
+    raise NotFound("no such RPC method: 'Job.Restart'")  # as version 0.5 sends it
 
 
 def test_restart_with_an_older_leader_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> None:

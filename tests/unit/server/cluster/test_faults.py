@@ -77,8 +77,9 @@ async def test_a_server_removed_while_it_was_away_is_told_and_returns_as_a_new_o
     away.is_cut = False
     verdict = await until("it to be told", lambda: away.server.removal_check.verdict)
     assert "was removed from its cluster" in verdict and "move its data_dir away" in verdict
-    with pytest.raises(Unavailable, match="move its data_dir away"):
+    with pytest.raises(Unavailable, match="move its data_dir away") as refusal:
         await away.call(api.JOB_LIST, api.JobListRequest())
+    assert refusal.value.details["removed"]
     await leader.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await start_anew(away)
     assert away.id != old_id

@@ -8,7 +8,7 @@ from daemon.api import catalog as api
 from daemon.cli.text import render
 from daemon.cli.views import usage as view
 from daemon.model.enums import JobType
-from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, unknown_method
 from daemon.model.failure import Failure, JobFailures
 from daemon.model.job import ParameterizedConfig
 from daemon.model.scopes import Namespace
@@ -91,7 +91,7 @@ async def test_a_chart_fills_the_console_or_the_screen(nodes, allocs, width):
 
 
 async def test_silent_and_old_nodes_are_named_and_no_memory_is_taken_away(kit, nodes, allocs):
-    nodes.faults = {allocs[1].node_id: None, allocs[2].node_id: NotFound(UNKNOWN_METHOD)}
+    nodes.faults = {allocs[1].node_id: None, allocs[2].node_id: unknown_method("Usage.Read")}
     found, sizes = await asyncio.gather(nodes.usage(), kit.call(api.JOB_RECOMMEND, api.PeriodQuery(id="web")))
     assert memory(found) == [(10, 10)] and sizes.tasks[0].proposed.memory == 64
     reasons = {each.id: each.reason for each in found.missing}

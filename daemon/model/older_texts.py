@@ -1,0 +1,24 @@
+"""The facts that older agents, and the data that they have written, state only in a sentence. Pure.
+
+Theory: whoever knows a fact states it in a field. This is the only module that compares encamp's own sentences. They
+are those of released versions, and so never follow a change of today's messages.
+"""
+
+import re
+from typing import Any
+
+_UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
+
+
+def error_details(message: str) -> dict[str, Any]:
+    """The details that an error lacks if a version up to 0.5 has sent it."""
+    if unknown := _UNKNOWN_METHOD.match(message):
+        return {"unknown_method": unknown[1]}
+    if "this server was removed from its cluster" in message:
+        return {"removed": True}
+    return {}
+
+
+def refuses_variable_path(message: str) -> bool:
+    """Whether it is the error with which version 0.2 refuses the path of a variable."""
+    return " is no path of a variable: " in message
