@@ -105,6 +105,9 @@ class StepReport(Write, frozen=True, kw_only=True):
     step: Step
     has_ended: bool = False
     error: Text = ""
+    #: a restart of the agent has caused the error. It has no feature level: an older server must accept the report,
+    #: and reads the error's text instead.
+    is_interrupted: bool = False
     done_bytes: Size = 0
     total_bytes: Size = 0
     snapshots: Annotated[dict[Text, int], Meta(max_length=SNAPSHOTS_LISTED)] | None = None

@@ -21,8 +21,6 @@ SNAPSHOTS_LISTED = 200
 #: the stored data is verified in so many parts, one for each day.
 _PARTS = 30
 DAY_NS = 24 * 3600 * NS_PER_S
-#: a scheduled backup is retried after this error.
-AGENT_RESTARTED = "the agent was restarted before the volumes were read"
 _LOCATION = r"/|(local:/|(s3|sftp|rest|b2|azure|gs|swift|rclone):.)"
 #: variables that only select and unlock a storage. Others, such as PATH, would let their author run programs on nodes.
 _CREDENTIAL = r"(AWS|B2|AZURE|GOOGLE|OS|ST|RESTIC_REST|RESTIC_AWS)_[A-Z0-9_]+|RESTIC_CACERT|(HTTPS?|NO)_PROXY"

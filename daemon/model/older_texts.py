@@ -8,6 +8,7 @@ import re
 from typing import Any
 
 _UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
+_NODE_LOST = re.compile("node .* is unreachable")
 
 
 def error_details(message: str) -> dict[str, Any]:
@@ -22,3 +23,10 @@ def error_details(message: str) -> dict[str, Any]:
 def refuses_variable_path(message: str) -> bool:
     """Whether it is the error with which version 0.2 refuses the path of a variable."""
     return " is no path of a variable: " in message
+
+
+def is_interruption(error: str) -> bool:
+    """Whether a volume's operation has failed only because its node or agent went away."""
+    return (
+        bool(_NODE_LOST.fullmatch(error)) or "the agent was restarted before the volumes were read" in error
+    )

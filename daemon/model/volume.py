@@ -46,6 +46,8 @@ OPERATIONS_SINCE = 4
 LISTING = "listing"
 #: the feature level of pauses, backups of several volumes, the writers of snapshots and the identity of directories.
 PAUSES_SINCE = 5
+#: the feature level at which a failed operation records whether it was interrupted.
+INTERRUPTIONS_SINCE = 6
 
 
 def plugin_attribute(plugin_id: str) -> str:
@@ -107,7 +109,7 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("is_scheduled", "pauses", "performer", "cluster", "skips_space_check", "warning", "previous"),
         PAUSES_SINCE,
-    )
+    ) | {"is_interrupted": INTERRUPTIONS_SINCE}
 
     id: str
     kind: str
@@ -116,6 +118,8 @@ class VolumeOperation(Wire, frozen=True, kw_only=True):
     #: this record has performed the current step.
     is_step_done: bool = False
     error: str = ""
+    #: it has failed only because its node or agent went away, so another attempt may succeed.
+    is_interrupted: bool = False
     source_node_id: str = ""
     target_node_id: str = ""
     #: the key of a backup repository, and the snapshot to restore; "": the newest.

@@ -126,7 +126,9 @@ async def test_a_draining_node_that_was_silent_keeps_its_database_until_the_move
     await user.drain(first, move_volumes=True)
     await until_step(user, Step.COPY)
     node.machine.kill()
-    assert "unreachable" in (await until_step(user, None)).error
+    failed = await until_step(user, None)
+    assert "unreachable" in failed.error
+    assert failed.is_interrupted
     await asyncio.sleep(10)
     user.cluster.faults.boot(node)
     await until_step(user, Step.COPY)

@@ -15,7 +15,7 @@ from pathlib import Path
 from daemon.aio.futures import all_or_cancel
 from daemon.aio.threads import in_thread
 from daemon.api.volume_data import RepositoryOrder
-from daemon.model.backup import AGENT_RESTARTED, not_removed
+from daemon.model.backup import not_removed
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict
 from daemon.model.snapshots import PAUSED, RAN_BEFORE, Snapshot
@@ -213,7 +213,7 @@ class Backups:
         """Pause the users of all volumes, take the snapshots, and let the users run again. Raises: Conflict."""
         if not self._may_pause:
             # a restart of the agent may have ended a pause, and the disruption budget allows no second one
-            raise Conflict(AGENT_RESTARTED)
+            raise Conflict("the agent was restarted before the volumes were read", interrupted=True)
         self._may_pause = False
         for member in self._members.values():
             await self._path(member)  # raises before the pause if a volume is unusable

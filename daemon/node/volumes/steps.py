@@ -78,6 +78,7 @@ class Steps:
             step=step,
         )
         why = ""
+        is_interrupted = False
         try:
             grant = await self._call(api.NODE_BEGIN_STEP, self._report)
             async with Scope("progress") as scope:
@@ -85,13 +86,15 @@ class Steps:
                 await self._work(step, grant)
         except (EncampError, DriverError, OSError, ValueError, sqlite3.Error) as error:
             why = f"on node {self._site.config.name}: {error}"
+            is_interrupted = isinstance(error, EncampError) and "interrupted" in error.details
         except Exception as error:
             # a bug must not keep the volume's jobs stopped
             log.exception("the step %s of volume %s has failed", step, self._record.name)
             why = f"internal error on node {self._site.config.name}: {error!r}"
         with suppress(NotFound):
             why = why[:2000].encode(errors="replace").decode()
-            await self._call(api.NODE_REPORT_STEP, replace(self._report, has_ended=True, error=why))
+            report = replace(self._report, has_ended=True, error=why, is_interrupted=is_interrupted)
+            await self._call(api.NODE_REPORT_STEP, report)
 
     async def _call(self, operation: Operation[Q, A], request: Q, *, is_page: bool = False) -> A:
         """Retry while no server answers: for PATIENCE_S if it asks for a page, and else until the step is cancelled."""

@@ -98,7 +98,10 @@ class VolumeStepEndpoints:
                 )
             )
         warning = request.warning if operation.pauses else ""
-        return Empty(index=await volumes.end_step(record, request.step, error, warning=warning))
+        index = await volumes.end_step(
+            record, request.step, error, is_interrupted=request.is_interrupted, warning=warning
+        )
+        return Empty(index=index)
 
     async def _end_for_all(self, record: DynamicVolume, report: api.StepReport) -> int:
         """Store the results of a step that has run restic for all volumes of an operation.
@@ -129,7 +132,12 @@ class VolumeStepEndpoints:
         except (Conflict, NotFound) as refusal:
             error = refusal.message
         return await self._leader().volumes.end_step(
-            record, report.step, error, snapshots=snapshots, warning=warning
+            record,
+            report.step,
+            error,
+            is_interrupted=report.is_interrupted,
+            snapshots=snapshots,
+            warning=warning,
         )
 
     async def _store_listing(self, record: DynamicVolume, key: str, report: api.StepReport) -> None:

@@ -107,7 +107,7 @@ def apply_step_end(draft: Draft, command: VolumeStepEnd) -> None:
         return
     was_offline = records[0].is_offline
     if command.error:
-        fail(draft, records, command.error)
+        fail(draft, records, command.error, is_interrupted=command.is_interrupted)
         needs_evaluations = was_offline
     else:
         records = [_with_result(record, command) for record in records]
@@ -159,10 +159,12 @@ def _advance(draft: Draft, records: list[DynamicVolume]) -> bool:
     return was_offline != records[0].is_offline
 
 
-def fail(draft: Draft, records: Sequence[DynamicVolume], error: str) -> None:
+def fail(draft: Draft, records: Sequence[DynamicVolume], error: str, *, is_interrupted: bool = False) -> None:
     """End an operation: its volumes can be used again, and its copies are deleted."""
     for record in records:
-        ended = record.operating(steps=(), error=error, modify_time_ns=draft.time_ns)
+        ended = record.operating(
+            steps=(), error=error, is_interrupted=is_interrupted, modify_time_ns=draft.time_ns
+        )
         if record.copy_of:
             ended = replace(ended, state=DELETING, state_description="", revision=record.revision + 1)
         draft.upsert(draft.tables.volumes, ended)

@@ -7,7 +7,15 @@ from typing import ClassVar
 from daemon.model.backup import BackupRepository
 from daemon.model.evaluation import Evaluation
 from daemon.model.snapshots import Snapshot
-from daemon.model.volume import OPERATIONS_SINCE, PAUSES_SINCE, DynamicVolume, ReservedRoom, Step, VolumeClaim
+from daemon.model.volume import (
+    INTERRUPTIONS_SINCE,
+    OPERATIONS_SINCE,
+    PAUSES_SINCE,
+    DynamicVolume,
+    ReservedRoom,
+    Step,
+    VolumeClaim,
+)
 from daemon.state.commands.base import Command
 
 
@@ -81,7 +89,13 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
     """One record has performed a step, or the operation has failed. `step` None: at whichever step."""
 
     since: ClassVar[int] = OPERATIONS_SINCE
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "awaits_budget": 5, "snapshots": 5, "warning": 5}
+    newer: ClassVar[dict[str, int]] = {
+        **Command.newer,
+        "awaits_budget": 5,
+        "snapshots": 5,
+        "warning": 5,
+        "is_interrupted": INTERRUPTIONS_SINCE,
+    }
 
     operation_id: str
     volume_id: str = ""
@@ -89,6 +103,7 @@ class VolumeStepEnd(Command, frozen=True, kw_only=True):
     #: the next step would stop the users, and does not begin before another entry without this flag.
     awaits_budget: bool = False
     error: str = ""
+    is_interrupted: bool = False
     warning: str = ""
     #: by the name of each volume, the snapshot that was stored, or that will be restored.
     snapshots: dict[str, str] = {}

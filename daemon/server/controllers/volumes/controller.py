@@ -16,6 +16,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.node import Node
 from daemon.model.volume import (
     BACKUP,
+    INTERRUPTIONS_SINCE,
     LISTING,
     MOVE,
     PAUSES_SINCE,
@@ -128,8 +129,10 @@ class VolumeController(Controller):
         state = self._context.state
         wall_ns = self._context.clock.wall_ns()
         if volume.step:
-            if why := rules.obstacle(state, volume):
-                await self.end_step(volume, step=None, error=why)
+            if obstacle := rules.obstacle(state, volume):
+                await self.end_step(
+                    volume, step=None, error=obstacle.why, is_interrupted=obstacle.is_node_lost
+                )
             elif volume.step is Step.WAIT and not volume.copy_of:
                 await self._stop_users(volume)
             return _BUSY_S
@@ -336,6 +339,7 @@ class VolumeController(Controller):
         error: str = "",
         *,
         is_granted: bool = False,
+        is_interrupted: bool = False,
         snapshots: dict[str, str] | None = None,
         warning: str = "",
     ) -> int:
@@ -362,6 +366,7 @@ class VolumeController(Controller):
             step=step,
             awaits_budget=step is Step.WAIT and is_voluntary and not is_granted,
             error=error,
+            is_interrupted=is_interrupted and context.state.feature_level >= INTERRUPTIONS_SINCE,
             warning=warning,
             snapshots=snapshots or {},
             evaluations=self._evaluations(records or [record], operation.jobs),

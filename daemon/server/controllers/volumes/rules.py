@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from daemon.health.availability import Purpose, group_availability
 from daemon.health.budget import Budget
 from daemon.health.conditions import condition_of, is_paused
 from daemon.health.vacancies import SETTLE_NS, waits_for_volume
 from daemon.jobspec.cron import next_launch_ns
+from daemon.model import older_texts
 from daemon.model.alloc import Allocation
-from daemon.model.backup import AGENT_RESTARTED
 from daemon.model.base import NS_PER_S
 from daemon.model.disruption import Availability
 from daemon.model.enums import JobType, NodeStatus, TaskStateName
@@ -20,7 +20,7 @@ from daemon.model.health import migrate_rules
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import PeriodicConfig
 from daemon.model.stops import StopReason
-from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step
+from daemon.model.volume import BACKUP, MOVE, RESTORE, DynamicVolume, Step, VolumeOperation
 from daemon.server.controllers.volumes.placement import is_current
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
@@ -28,9 +28,8 @@ from daemon.state.state import State
 #: until a failed backup, or a failed move of a drain, is tried again.
 BACKUP_RETRY_NS = 3600 * NS_PER_S
 MOVE_RETRY_NS = 300 * NS_PER_S
-#: until a backup with `stop_tasks` is tried again that has failed with this error of `obstacle`.
+#: until a backup with `stop_tasks` that was interrupted is tried again.
 _INTERRUPTED_RETRY_NS = 900 * NS_PER_S
-_NODE_LOST = re.compile("node .* is unreachable")
 #: how long a scheduled backup waits for the disruption budget.
 BACKUP_WAIT_NS = 3600 * NS_PER_S
 _RETURNING = (Availability.STARTING, Availability.SETTLING)
@@ -53,10 +52,13 @@ def backup_due_ns(volume: DynamicVolume, wall_ns: int) -> int:
     # tasks are stopped again only if that is likely to help, and only near the time that the user has chosen
     retry_ns = max(wall_ns, volume.backup_tried_ns + _INTERRUPTED_RETRY_NS)
     is_near_scheduled_time = next_launch_ns(schedule, retry_ns - BACKUP_RETRY_NS) <= volume.backup_tried_ns
-    was_interrupted = _NODE_LOST.fullmatch(last.error) or AGENT_RESTARTED in last.error
-    if last.is_scheduled and was_interrupted and is_near_scheduled_time:
+    if last.is_scheduled and _was_interrupted(last) and is_near_scheduled_time:
         return min(due_ns, retry_ns)
     return due_ns
+
+
+def _was_interrupted(operation: VolumeOperation) -> bool:
+    return operation.is_interrupted or older_texts.is_interruption(operation.error)
 
 
 def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, ...]:
@@ -73,26 +75,31 @@ def backup_steps(state: State, volumes: Sequence[DynamicVolume]) -> tuple[Step, 
     return Step.CHECK, Step.WAIT, Step.STOP, Step.OFFLINE_BACKUP, Step.PRUNE
 
 
-def obstacle(state: State, record: DynamicVolume) -> str:
-    """Why the record's operation must fail; "" while it can continue."""
+class Obstacle(NamedTuple):
+    why: str
+    is_node_lost: bool = False
+
+
+def obstacle(state: State, record: DynamicVolume) -> Obstacle | None:
+    """Why the record's operation must fail; None while it can continue."""
     operation = record.operation
     node = state.node(record.node_id)
     assert operation is not None
     if record.copy_of and record.state_description:
-        return f"the new directory was not created: {record.state_description}"
+        return Obstacle(f"the new directory was not created: {record.state_description}")
     # a forced restore has no step that stops the users, since the old volume's node is unreachable anyway
     is_forced_restore = operation.kind == RESTORE and Step.STOP not in operation.steps
     if is_forced_restore and not record.copy_of:
         if node is not None and node.status == NodeStatus.READY:
-            return f"node {node.name} has returned, and its data may be newer than the backup"
-        return ""
+            return Obstacle(f"node {node.name} has returned, and its data may be newer than the backup")
+        return None
     if node is None:
-        return f"node {record.node_id[:8]} is unreachable"
+        return Obstacle(f"node {record.node_id[:8]} is unreachable", is_node_lost=True)
     # stopped jobs do not wait for an agent that has announced a restart
     keeps_jobs_stopped = node.is_absent and record.copy_of and record.is_offline
     if node.lost or keeps_jobs_stopped:
-        return f"node {node.name} is unreachable"
-    return ""
+        return Obstacle(f"node {node.name} is unreachable", is_node_lost=True)
+    return None
 
 
 def blocking_groups(
@@ -196,4 +203,4 @@ def _has_failed_to_move(volume: DynamicVolume, since_ns: int) -> bool:
     last = volume.operation
     if last is None or last.kind != MOVE or not last.error:
         return False
-    return last.modify_time_ns > since_ns and not _NODE_LOST.fullmatch(last.error)
+    return last.modify_time_ns > since_ns and not _was_interrupted(last)
