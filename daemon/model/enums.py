@@ -137,6 +137,13 @@ class DeploymentStatus(StrEnum):
     CANCELLED = "cancelled"
 
 
+class NodeEventKind(StrEnum):
+    """The events of a node on which a decision depends."""
+
+    ELIGIBILITY = "eligibility"
+    LOSS = "loss"
+
+
 CLIENT_TERMINAL = frozenset({ClientStatus.COMPLETE, ClientStatus.FAILED, ClientStatus.LOST})
 SERVER_TERMINAL = frozenset({DesiredStatus.STOP, DesiredStatus.EVICT})
 EVAL_TERMINAL = frozenset({EvalStatus.COMPLETE, EvalStatus.FAILED, EvalStatus.CANCELED})

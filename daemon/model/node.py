@@ -2,8 +2,9 @@
 
 from typing import ClassVar
 
+from daemon.model import older_texts
 from daemon.model.base import Wire
-from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 from daemon.model.levels import ATTRIBUTE
 
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
@@ -33,8 +34,8 @@ LEAVE_MARK = "leave"
 BY_HAND_MARK = "by_hand"
 #: the message of the event with which a node is lost.
 HEARTBEAT_MISSED = "Node heartbeat missed"
-#: begins the event of a change of eligibility.
-MARKED_AS = "Node marked as"
+#: the feature level from which the events of a node have a kind.
+EVENT_KINDS_SINCE = 6
 
 
 def failing_upstream(alloc_id: str, local_port: int, *, has_instances: bool) -> str:
@@ -201,10 +202,16 @@ class NodeQuarantine(Wire, frozen=True, kw_only=True):
 class NodeEvent(Wire, frozen=True, kw_only=True):
     """An event that matters to operators. A node keeps its last 10 events."""
 
+    newer: ClassVar[dict[str, int]] = {"kind": EVENT_KINDS_SINCE}
+
     message: str
     subsystem: str
     timestamp_ns: int
     details: dict[str, str] = {}
+    kind: NodeEventKind | None = None
+
+    def has_kind(self, kind: NodeEventKind) -> bool:
+        return (self.kind or older_texts.node_event_kind(self.message)) is kind
 
 
 class AgentRestart(Wire, frozen=True, kw_only=True):
@@ -285,8 +292,11 @@ class Node(Wire, frozen=True, kw_only=True):
             return False
         if self.lost and drain.started_at_ns < self.status_updated_at_ns <= drain.updated_at_ns:
             return False  # its loss has ended the drain
-        later = (event for event in self.events if event.timestamp_ns > drain.updated_at_ns)
-        return not any(event.message.startswith(MARKED_AS) for event in later)
+        return not self.was_eligibility_set_after(drain.updated_at_ns)
+
+    def was_eligibility_set_after(self, time_ns: int) -> bool:
+        later = (event for event in self.events if event.timestamp_ns > time_ns)
+        return any(event.has_kind(NodeEventKind.ELIGIBILITY) for event in later)
 
     @property
     def is_retired(self) -> bool:

@@ -7,6 +7,8 @@ are those of released versions, and so never follow a change of today's messages
 import re
 from typing import Any
 
+from daemon.model.enums import NodeEventKind
+
 _UNKNOWN_METHOD = re.compile(r"no such RPC method: '([^']*)'")
 _NODE_LOST = re.compile("node .* is unreachable")
 
@@ -30,3 +32,11 @@ def is_interruption(error: str) -> bool:
     return (
         bool(_NODE_LOST.fullmatch(error)) or "the agent was restarted before the volumes were read" in error
     )
+
+
+def node_event_kind(message: str) -> NodeEventKind | None:
+    if message.startswith("Node marked as"):
+        return NodeEventKind.ELIGIBILITY
+    if message == "Node heartbeat missed":
+        return NodeEventKind.LOSS
+    return None

@@ -149,7 +149,7 @@ shape(NodeNetwork, constants={"CIDR": "", "ReservedPorts": None, "DynamicPorts":
 shape(NodeDevice, finish=_attributes)
 shape(HostVolume, constants={"ID": ""})
 shape(DriverInfo, never_null=("attributes",), times=("update_time_ns",), **_no_null_times("UpdateTime"))
-shape(NodeEvent, times=("timestamp_ns",), constants={"CreateIndex": 0})
+shape(NodeEvent, hidden=("kind",), times=("timestamp_ns",), constants={"CreateIndex": 0})
 shape(NodeQuarantine, times=("since_ns",))
 shape(DrainStrategy, times=("started_at_ns", "force_deadline_ns"), **_no_null_times("ForceDeadline"))
 shape(DrainMetadata, times=("started_at_ns", "updated_at_ns"), constants={"AccessorID": ""})

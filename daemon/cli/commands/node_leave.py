@@ -26,7 +26,7 @@ from daemon.model.errors import (
     PermissionDenied,
     Unavailable,
 )
-from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, MARKED_AS, Node
+from daemon.model.node import BY_HAND_MARK, LEAVE_MARK, Node
 from daemon.node.system_state import system_state
 
 #: after the deadline, tasks still have their kill timeouts.
@@ -151,8 +151,7 @@ def _left(node: Node) -> bool:
     drain = node.last_drain
     if drain is None or drain.meta.get(LEAVE_MARK) != "true":
         return False
-    later = (event for event in node.events if event.timestamp_ns > drain.updated_at_ns)
-    return not any(event.message.startswith(MARKED_AS) for event in later)
+    return not node.was_eligibility_set_after(drain.updated_at_ns)
 
 
 def _get(session: Session, node_id: str) -> NodeResponse:

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 from daemon.model.disruption import awaits_restart
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, NotFound
-from daemon.model.node import MARKED_AS, DrainMetadata, DrainStrategy, Node, NodeEvent
+from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.nodes import EVENTS_KEPT, store_node
+from daemon.state.apply.nodes import EVENTS_KEPT, eligibility_event, store_node
 from daemon.state.commands import DrainsComplete, NodeDrain
 
 DRAINING, COMPLETE, CANCELED = "draining", "complete", "canceled"
@@ -106,7 +106,8 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
 def _ended(draft: Draft, stored: Node, status: str, words: str, meta: dict[str, str]) -> Node:
     """The node without its drain; one that was not draining only gets its event."""
     if stored.drain_strategy is None:
-        return replace(stored, events=_events(draft, stored, f"{MARKED_AS} eligible for scheduling"))
+        event = eligibility_event(draft, Eligibility.ELIGIBLE, "Drain")
+        return replace(stored, events=(*stored.events, event)[-EVENTS_KEPT:])
     last = stored.last_drain
     return replace(
         stored,

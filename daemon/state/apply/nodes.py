@@ -9,9 +9,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.disruption import awaits_restart
-from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.enums import Eligibility, NodeEventKind, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.node import MARKED_AS, AgentRestart, Node, NodeEvent, NodeQuarantine, RemovedNode
+from daemon.model.node import EVENT_KINDS_SINCE, AgentRestart, Node, NodeEvent, NodeQuarantine, RemovedNode
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.addresses import follow_addresses
@@ -211,6 +211,16 @@ def _remember_removal(draft: Draft, removed: RemovedNode) -> None:
     draft.put(rows, removed)
 
 
+def eligibility_event(draft: Draft, eligibility: Eligibility, subsystem: str) -> NodeEvent:
+    has_kinds = draft.tables.feature_level >= EVENT_KINDS_SINCE
+    return NodeEvent(
+        message=f"Node marked as {eligibility} for scheduling",
+        subsystem=subsystem,
+        timestamp_ns=draft.time_ns,
+        kind=NodeEventKind.ELIGIBILITY if has_kinds else None,
+    )
+
+
 @applies(NodeEligibility)
 def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
     """Allow or forbid new work; a draining node cannot be made eligible."""
@@ -225,11 +235,7 @@ def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
         )
         return
     if stored.scheduling_eligibility != command.eligibility:
-        event = NodeEvent(
-            message=f"{MARKED_AS} {command.eligibility} for scheduling",
-            subsystem="Cluster",
-            timestamp_ns=draft.time_ns,
-        )
+        event = eligibility_event(draft, command.eligibility, "Cluster")
         node = replace(
             stored,
             scheduling_eligibility=command.eligibility,

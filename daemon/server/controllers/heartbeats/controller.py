@@ -11,9 +11,9 @@ from daemon.api.nodes import Departure
 from daemon.config.settings import HEARTBEAT_MIN_S, ServerSettings
 from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import NodeStatus
+from daemon.model.enums import NodeEventKind, NodeStatus
 from daemon.model.errors import EncampError, Unavailable
-from daemon.model.node import HEARTBEAT_MISSED, Node, NodeEvent
+from daemon.model.node import EVENT_KINDS_SINCE, HEARTBEAT_MISSED, Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
@@ -252,6 +252,7 @@ class HeartbeatController(Controller):
         held = self._choose_held(nodes, now)
         for node in nodes:
             log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
+        kind = NodeEventKind.LOSS if self._context.state.feature_level >= EVENT_KINDS_SINCE else None
         try:
             await self._context.propose(
                 NodeStatusUpdate(
@@ -259,7 +260,9 @@ class HeartbeatController(Controller):
                     node_ids=tuple(node.id for node in nodes),
                     status=status,
                     description=reason,
-                    event=NodeEvent(message=HEARTBEAT_MISSED, subsystem="Cluster", timestamp_ns=now),
+                    event=NodeEvent(
+                        message=HEARTBEAT_MISSED, subsystem="Cluster", timestamp_ns=now, kind=kind
+                    ),
                     evaluations=evals.for_nodes(self._context, nodes, held),
                     held=tuple(sorted(held)),
                 )

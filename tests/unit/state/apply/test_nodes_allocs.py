@@ -6,7 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.alloc import AllocHealth, DesiredTransition
-from daemon.model.enums import ClientStatus, DesiredStatus, Eligibility, EvalStatus, JobStatus, NodeStatus
+from daemon.model.enums import (
+    ClientStatus,
+    DesiredStatus,
+    Eligibility,
+    EvalStatus,
+    JobStatus,
+    NodeEventKind,
+    NodeStatus,
+)
 from daemon.model.errors import Conflict, InvariantBroken, NotFound
 from daemon.model.metrics import AllocMetric
 from daemon.model.node import DrainStrategy, DriverInfo, NodeEvent, NodeResources
@@ -20,6 +28,7 @@ from daemon.state.commands import (
     ClusterInit,
     Collect,
     EvalsUpsert,
+    FeatureLevelSet,
     JobDeregister,
     NodeEligibility,
     NodeRegister,
@@ -32,6 +41,16 @@ from tests.support.state_factory import World, alloc, block, done, evaluation, n
 @pytest.fixture
 def world():
     return World()
+
+
+@pytest.mark.parametrize(("level", "kind"), [(5, None), (6, NodeEventKind.ELIGIBILITY)])
+def test_a_change_of_eligibility_has_a_kind_only_if_all_servers_can_read_it(world, level, kind):
+    first = world.node(1)
+    world.apply(FeatureLevelSet(time_ns=1, level=level))
+    world.apply(NodeEligibility(time_ns=2, node_id=first.id, eligibility=Eligibility.INELIGIBLE))
+    changed = world.state.node(first.id)
+    assert changed.events[-1].kind is kind
+    assert changed.was_eligibility_set_after(1)
 
 
 def test_a_node_may_not_overwrite_what_servers_decide(world):
