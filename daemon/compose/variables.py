@@ -7,13 +7,11 @@ from collections import ChainMap
 from collections.abc import Mapping
 
 from daemon.jobspec.body import Value
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, warning
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error, warning
 from daemon.jobspec.source import Range, Source
 
 #: of a value after substitution, since variables can double each other.
 TEXT_MAX = 1024 * 1024
-#: ends the warning about a variable without a value.
-IS_UNSET = "is not set, so it is empty"
 _DEPTH_MAX = 16
 _NEXT = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
 _BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?[-+?])(.*))?", re.ASCII | re.DOTALL)
@@ -85,7 +83,8 @@ class Variables:
                 error(f"the variable {name} is required", place, detail=other, suggestion=advice)
             )
         else:
-            self._found.append(warning(f"the variable {name} {IS_UNSET}", place, suggestion=advice))
+            summary = f"the variable {name} is not set, so it is empty"
+            self._found.append(warning(summary, place, suggestion=advice, kind=DiagnosticKind.UNSET_VARIABLE))
         return ""
 
 

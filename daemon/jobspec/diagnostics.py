@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import Any
 
 from msgspec import Struct
@@ -23,6 +23,13 @@ class Severity(StrEnum):
     WARNING = "warning"
 
 
+class DiagnosticKind(Enum):
+    """The diagnostics that a caller treats differently from the others."""
+
+    UNSET_VARIABLE = auto()
+    SHELL_SYNTAX = auto()
+
+
 class Diagnostic(Struct, frozen=True):
     """One error or warning. `suggestion` says what to do, if that is known exactly."""
 
@@ -31,6 +38,7 @@ class Diagnostic(Struct, frozen=True):
     detail: str = ""
     range: Range | None = None
     suggestion: str = ""
+    kind: DiagnosticKind | None = None
 
     @property
     def is_error(self) -> bool:
@@ -48,12 +56,26 @@ def printable(text: str) -> str:
     return text if text.isprintable() else "".join(c if c.isprintable() else "\ufffd" for c in text)
 
 
-def error(summary: str, range_: Range | None, *, detail: str = "", suggestion: str = "") -> Diagnostic:
-    return Diagnostic(Severity.ERROR, printable(summary), detail, range_, printable(suggestion))
+def error(
+    summary: str,
+    range_: Range | None,
+    *,
+    detail: str = "",
+    suggestion: str = "",
+    kind: DiagnosticKind | None = None,
+) -> Diagnostic:
+    return Diagnostic(Severity.ERROR, printable(summary), detail, range_, printable(suggestion), kind)
 
 
-def warning(summary: str, range_: Range | None, *, detail: str = "", suggestion: str = "") -> Diagnostic:
-    return Diagnostic(Severity.WARNING, printable(summary), detail, range_, printable(suggestion))
+def warning(
+    summary: str,
+    range_: Range | None,
+    *,
+    detail: str = "",
+    suggestion: str = "",
+    kind: DiagnosticKind | None = None,
+) -> Diagnostic:
+    return Diagnostic(Severity.WARNING, printable(summary), detail, range_, printable(suggestion), kind)
 
 
 class DiagnosticError(Exception):

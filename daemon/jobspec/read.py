@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, field
 
 from daemon.jobspec.body import Attribute, Body, Value
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.source import Source
 from daemon.model.text import NotText, lines, read_text
 
@@ -115,7 +115,7 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
     Raises: DiagnosticError when neither dialect accepts the text.
     """
     from daemon.jobspec.hcl.build import read_body
-    from daemon.jobspec.hcl.grammar import SHELL_ADVICE, SyntaxFault
+    from daemon.jobspec.hcl.grammar import SyntaxFault
     from daemon.jobspec.hcl.typing_marks import with_plain_spaces
 
     document.found += with_plain_spaces(source)
@@ -129,7 +129,7 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
         try:
             document.body = read_classic(source, forced=False)
         except ClassicRefused as refused:
-            if any(each.suggestion == SHELL_ADVICE for each in modern.diagnostics):
+            if any(diagnostic.kind is DiagnosticKind.SHELL_SYNTAX for diagnostic in modern.diagnostics):
                 raise modern from None  # the cause is known, and the other dialect would only distract
             reason = refused.diagnostics[0]
             note = f"the file is not valid in the classic dialect either: {reason.summary}"

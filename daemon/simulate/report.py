@@ -7,9 +7,6 @@ from daemon.model.base import Wire
 from daemon.model.metrics import NodeScore
 from daemon.model.rebalance import RebalancePlan
 
-#: `Move.note` of what ends with its node.
-NOT_REPLACED = "its job does not replace it"
-
 
 class Placement(Wire, frozen=True, kw_only=True):
     """One live allocation. `fresh`: placed by this simulation."""
@@ -87,6 +84,8 @@ class Move(Wire, frozen=True, kw_only=True):
     from_name: str
     to_name: str = ""
     note: str = ""
+    #: its job does not replace it.
+    is_given_up: bool = False
 
 
 class Loss(Wire, frozen=True, kw_only=True):

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.completion import did_its_work
@@ -20,7 +22,6 @@ from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.rebalance.planner import plan_rebalance
 from daemon.simulate.kinds import Kind, value_of
 from daemon.simulate.report import (
-    NOT_REPLACED,
     GroupResult,
     Loss,
     Move,
@@ -196,23 +197,22 @@ def _moves(world: World, victims: list[Allocation], before: set[str]) -> list[Mo
         key = (victim.namespace, victim.job_id)
         there = fresh.get((*key, victim.name), [])
         to_name = there.pop(0).node_name if there else ""
-        moves.append(
-            Move(
-                namespace=victim.namespace,
-                job_id=victim.job_id,
-                name=victim.name,
-                from_name=victim.node_name,
-                to_name=to_name,
-                note="" if to_name else _why_gone(world, victim),
-            )
+        move = Move(
+            namespace=victim.namespace,
+            job_id=victim.job_id,
+            name=victim.name,
+            from_name=victim.node_name,
+            to_name=to_name,
         )
+        moves.append(move if to_name else _with_reason(world, victim, move))
     return moves
 
 
-def _why_gone(world: World, victim: Allocation) -> str:
+def _with_reason(world: World, victim: Allocation, move: Move) -> Move:
+    """The move of an allocation that has no node now."""
     job = world.state.job(victim.namespace, victim.job_id)
     if job is not None and job.type in _NODE_BOUND:
-        return "bound to its node"
+        return replace(move, note="bound to its node")
     if world.missing.get((victim.namespace, victim.job_id), {}).get(victim.task_group):
-        return "no node has capacity for it"
-    return NOT_REPLACED
+        return replace(move, note="no node has capacity for it")
+    return replace(move, note="its job does not replace it", is_given_up=True)

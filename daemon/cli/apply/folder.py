@@ -34,7 +34,7 @@ from daemon.cli.console import Console
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
-from daemon.jobspec.diagnostics import Diagnostic, Severity, render, warning
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticKind, Severity, render, warning
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
@@ -322,13 +322,11 @@ class Folder:
         return deployed(self.session, namespace or self._namespace, name)
 
     def _compose(self, file: Path, name: str) -> Iterator[Resource]:
-        from daemon.compose.variables import IS_UNSET
-
         result = self._read_compose(file, name)
         if self.root:
             # nobody reads a watcher's warnings in time, and `.env` is rarely committed
             advice = "-watch refuses that: commit a .env file, or write ${NAME:-} for an empty value"
-            unset = (each for each in result.warnings if each.summary.endswith(IS_UNSET))
+            unset = (warning for warning in result.warnings if warning.kind is DiagnosticKind.UNSET_VARIABLE)
             self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
         # to Compose, a service without `replicas` has one

@@ -62,7 +62,7 @@ def migrate(
                 console.json([dict(zip(header, item, strict=True)) for item in items])
             elif items:
                 console.lines(table(header, [(*item[:3], item.why or "-") for item in items]))
-    if any(item.kind == "job" and item.why.startswith("stopped") for item in items) and not is_dry:
+    if not starts_jobs and any(item.kind == "job" and item.outcome == "copied" for item in items):
         console.note("Stop each job in Nomad, then start it here with `encamp job start JOB`.")
     return INCOMPLETE if any(item.outcome == "refused" for item in items) else 0
 

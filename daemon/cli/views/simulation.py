@@ -8,7 +8,7 @@ from textwrap import wrap
 from daemon.cli.text import Cell, Report, Spans, Styled, clean, many, table, title
 from daemon.cli.views import rebalance
 from daemon.cli.views.plan import group_words
-from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed, NodeUse
+from daemon.simulate.report import GroupResult, Loss, Machines, Needed, NodeUse
 from daemon.simulate.report import Report as Outcome
 
 #: moved allocations that are shown without -verbose.
@@ -44,7 +44,7 @@ def _verdict(answer: Outcome) -> Styled:
         if later := sum(group.later for group in answer.groups):
             words.append(f"Not simulated: {many(later, 'allocation')} that would be placed later.")
         moves = answer.loss.moves if answer.loss is not None else ()
-        if gone := sum(move.note == NOT_REPLACED for move in moves):
+        if gone := sum(move.is_given_up for move in moves):
             words.append(f"Not replaced, as their jobs specify: {many(gone, 'allocation')}.")
         return Styled(" ".join(words), "yellow" if later or gone else "green")
     count = sum(group.missing for group in answer.groups)

@@ -17,7 +17,7 @@ import sys
 import threading
 from typing import Any
 
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, DiagnosticKind, error
 from daemon.jobspec.hcl.scan import DEPTH_MAX, scan
 from daemon.jobspec.hcl.typing_marks import named
 from daemon.jobspec.source import Source
@@ -151,7 +151,12 @@ def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
     if not seen.strip():
         return error("the line ends too early: a value or a closing bracket is missing", place)
     if _SHELL.search(source.text[: at + shift]) and seen[:1] in _SHELL_SIGNS:
-        return error(f"unexpected {seen.strip()!r} in a reference", place, suggestion=SHELL_ADVICE)
+        return error(
+            f"unexpected {seen.strip()!r} in a reference",
+            place,
+            suggestion=_SHELL_ADVICE,
+            kind=DiagnosticKind.SHELL_SYNTAX,
+        )
     if _lacks_comma(text, at, before, seen):
         return error("a comma is missing before this", place, suggestion="items are separated by commas")
     return error(f"unexpected {seen.strip()!r}", place, suggestion=_hint(before, seen))
@@ -162,7 +167,7 @@ _SHELL = re.compile(r"(?<!\$)\$\{[A-Za-z_][A-Za-z0-9_]*\Z")
 _SHELL_SIGNS = (":", "#", "%", "/", "^", ",", "-", "=", "?", "+", "@")
 #: shell syntax that HCL takes for a comment or an operator, so that the error comes elsewhere: `${1##*/}`.
 _SHELL_ONLY = re.compile(r"(?<!\$)\$\{(?:[#@*?]|\w+(?:#|//|/\*|:[-=?+\d]|%%|%[.*/]|\^|,,?\}|\[@\]))")
-SHELL_ADVICE = "to pass ${...} to the task's shell, write $${...}"
+_SHELL_ADVICE = "to pass ${...} to the task's shell, write $${...}"
 
 
 def _shell_syntax(source: Source, at: int) -> Diagnostic | None:
@@ -172,7 +177,10 @@ def _shell_syntax(source: Source, at: int) -> Diagnostic | None:
     if found is None:
         return None
     return error(
-        "this is the shell's syntax, not HCL's", source.range(*found.span()), suggestion=SHELL_ADVICE
+        "this is the shell's syntax, not HCL's",
+        source.range(*found.span()),
+        suggestion=_SHELL_ADVICE,
+        kind=DiagnosticKind.SHELL_SYNTAX,
     )
 
 

@@ -64,7 +64,8 @@ async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Resul
         )
     how = ended.error or (signal_text(ended.signal) if ended.signal else f"exit code {ended.exit_code}")
     text = io.data.decode(errors="replace")
-    return Result(good=ended.successful, warns=how == "exit code 1", output=text if text.strip() else how)
+    warns = ended.exit_code == 1 and not ended.error and not ended.signal
+    return Result(good=ended.successful, warns=warns, output=text if text.strip() else how)
 
 
 async def _responds(driver: RemoteDriver) -> bool:

@@ -17,6 +17,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import NamedTuple
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
@@ -52,8 +53,11 @@ _WORDS = {
     EventKind.LEFT: "has left",
 }
 
-#: begins the reason why a server was not joined, if it can be joined to the pool of all regions.
-IN_OTHER_REGION = "it is in region"
+
+class JoinOutcome(NamedTuple):
+    #: why not; "" when it worked.
+    problem: str = ""
+    is_in_other_region: bool = False
 
 
 class GossipPool:
@@ -211,44 +215,46 @@ class GossipPool:
             here = {member.record.rpc_address for member in self.others if member.is_here}
             seeds = await self._peers.resolve(self._seeds())
             missing = [seed for seed in seeds if seed not in (*here, self._record.rpc_address)]
-            found = await self.join(missing)
-            for seed in missing:
-                if found[seed] and found[seed] != self.problems.get(seed):
-                    log.debug("the pool lacks the server at %s: %s", seed, found[seed])
-            self.problems = {seed: problem for seed, problem in found.items() if problem}
+            outcomes = await self.join(missing)
+            problems = {seed: outcome.problem for seed, outcome in outcomes.items() if outcome.problem}
+            for seed, problem in problems.items():
+                if problem != self.problems.get(seed):
+                    log.debug("the pool lacks the server at %s: %s", seed, problem)
+            self.problems = problems
             is_alone = not any(member.is_here for member in self.others)
             tries = tries + 1 if is_alone else 0
             wait_s = backoff_s(tries, first_s=_ALONE_S, max_s=SEARCH_S, random_=self._random)
             await asyncio.sleep(wait_s if is_alone else SEARCH_S * (0.5 + 0.5 * self._random.random()))
 
-    async def join(self, addresses: Iterable[str]) -> dict[str, str]:
-        """Join the pool of the servers at these RPC addresses. Returns why not, by address; "" when it worked."""
+    async def join(self, addresses: Iterable[str]) -> dict[str, JoinOutcome]:
+        """Join the pool of the servers at these RPC addresses."""
         return {address: await self._join(address) for address in addresses}
 
-    async def _join(self, address: str) -> str:
+    async def _join(self, address: str) -> JoinOutcome:
         if self._gossip is None:
-            return f"this server cannot gossip: {self.problems.get('', 'it is starting')}"
+            return JoinOutcome(f"this server cannot gossip: {self.problems.get('', 'it is starting')}")
         try:
             status = await self._peers.status(address)
             if status.server.id == self._record.id:
-                return ""
+                return JoinOutcome()
             address = status.gossip_wan_address if self._is_wide else status.gossip_address
             if not address:
-                return "it does not gossip (yet): it may run an older version"
+                return JoinOutcome("it does not gossip (yet): it may run an older version")
             if not self._is_wide and status.region not in ("", self._region):
-                return (
-                    f"{IN_OTHER_REGION} {status.region!r}, but this server is in {self._region!r}: `-wan` and "
+                problem = (
+                    f"it is in region {status.region!r}, but this server is in {self._region!r}: `-wan` and "
                     "`retry_join_wan` join regions"
                 )
+                return JoinOutcome(problem, is_in_other_region=True)
             await self._gossip.join([address])
         except EncampError as error:
-            return str(error)
+            return JoinOutcome(str(error))
         except GossipError as error:
             # its RPC answers, so this is no server that is down
             self._warn(address, f"the server at {address} does not gossip with this one: {error}")
-            return str(error)
+            return JoinOutcome(str(error))
         self._logged.pop(address, None)
-        return ""
+        return JoinOutcome()
 
     def force_leave(self, named: str) -> ServerRecord:
         """Declare that a failed server does not return. Raises: NotFound, Conflict."""

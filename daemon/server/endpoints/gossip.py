@@ -9,7 +9,7 @@ from collections import Counter
 from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.cluster.gossip_pool import IN_OTHER_REGION, GossipPool
+from daemon.server.cluster.gossip_pool import GossipPool
 from gossip import GossipError
 
 _KEY_BYTES = (16, 24, 32)
@@ -39,12 +39,12 @@ class GossipEndpoints:
         if not request.addresses:
             raise InvalidInput("the request lacks an address")
         outcomes = await self._need(wan=request.wan).join(request.addresses)
-        elsewhere = [address for address, problem in outcomes.items() if problem.startswith(IN_OTHER_REGION)]
+        elsewhere = [address for address, outcome in outcomes.items() if outcome.is_in_other_region]
         if elsewhere and request.any_region:
             outcomes |= await self._need(wan=True).join(elsewhere)
         return api.ServerJoinResponse(
-            joined=tuple(address for address, problem in outcomes.items() if not problem),
-            failures={address: problem for address, problem in outcomes.items() if problem},
+            joined=tuple(address for address, outcome in outcomes.items() if not outcome.problem),
+            failures={address: outcome.problem for address, outcome in outcomes.items() if outcome.problem},
         )
 
     @handles(api.SERVER_FORCE_LEAVE)

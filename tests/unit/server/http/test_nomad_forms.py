@@ -7,7 +7,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.model.scaling import TaskScaling
-from daemon.server.cluster.gossip_pool import IN_OTHER_REGION
+from daemon.server.cluster.gossip_pool import JoinOutcome
 from daemon.server.endpoints.gossip import GossipEndpoints
 from tests.support.aclkit import WITH_ACLS, add_node, populate, token_for
 from tests.support.httpkit import HttpKit
@@ -31,10 +31,14 @@ async def test_a_leader_without_an_rpc_port_has_an_address(kit):
 
 async def test_a_join_federates_a_server_of_another_region(kit):
     async def own_region(addresses):
-        return {"near:1": "", "far:1": f"{IN_OTHER_REGION} 'eu'", "down:1": "no response"}
+        return {
+            "near:1": JoinOutcome(),
+            "far:1": JoinOutcome("it is in region 'eu'", is_in_other_region=True),
+            "down:1": JoinOutcome("no response"),
+        }
 
     async def all_regions(addresses):
-        return dict.fromkeys(addresses, "")
+        return dict.fromkeys(addresses, JoinOutcome())
 
     pools = GossipEndpoints(SimpleNamespace(join=own_region), SimpleNamespace(join=all_regions))
     kit.dispatcher._handlers[api.SERVER_JOIN.name] = pools.join
