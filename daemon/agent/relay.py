@@ -109,7 +109,7 @@ class Relay:
             refuse(
                 call.operation.name,
                 "it is available over HTTP when the servers are upgraded",
-                reason="http_closed",
+                reason="http_too_new",
             )
         self._judging = number
 

@@ -24,7 +24,9 @@ OUTCOME_UNKNOWN = "a change may or may not have taken effect: check before you r
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
-    **dict.fromkeys(("http_closed", "needs_tls", "needs_key"), (403, "Permission denied: {message}")),
+    **dict.fromkeys(
+        ("http_closed", "http_too_new", "needs_tls", "needs_key"), (403, "Permission denied: {message}")
+    ),
     "management_upload": (400, "cannot upload management tokens"),
     "acl_disabled": (400, "ACL support disabled"),
     "too_many": (429, "{message}"),
@@ -54,22 +56,29 @@ _REASONS = {
 class HttpError(Exception):
     """An answer that reports an error."""
 
-    def __init__(self, status: int, text: str, reason: str = "") -> None:
+    def __init__(self, status: int, text: str, reason: str = "", *, cause: str = "") -> None:
+        """`reason` is for people, and `cause` for the web UI."""
         super().__init__(text)
         self.status = status
         self.text = text
         self.reason = reason
+        self.cause = cause
 
     @property
     def headers(self) -> dict[str, str]:
-        """The explanation, if the body is not one."""
-        return {"X-Encamp-Reason": one_line(self.reason)} if self.reason else {}
+        """The explanation, if the body is not one, and the name of the cause."""
+        headers = {"X-Encamp-Reason": one_line(self.reason), "X-Encamp-Cause": self.cause}
+        return {name: value for name, value in headers.items() if value}
 
 
 def http_error(error: EncampError, missing: str = "") -> HttpError:
     """What a client gets for an error. `missing`: Nomad's text for an object that does not exist."""
-    if known := _REASONS.get(error.details.get("reason", "")):
-        return HttpError(known[0], known[1].format(message=error.message, **error.details), error.message)
+    cause = error.details.get("reason", "")
+    if cause in _REASONS:
+        status, template = _REASONS[cause]
+        return HttpError(
+            status, template.format(message=error.message, **error.details), error.message, cause=cause
+        )
     if "unknown_method" in error.details:
         return not_upgraded()
     if error.details.get("lost"):

@@ -8,9 +8,9 @@ export const token = {
 };
 
 export class ApiError extends Error {
-  /** `status` is 0 if the agent has not answered. */
-  constructor(status, message) {
-    super(message);
+  /** `status` is 0 if the agent has not answered. `cause` is its name for the error, if it has one. */
+  constructor(status, message, cause) {
+    super(message, { cause });
     this.status = status;
   }
 }
@@ -39,8 +39,9 @@ export async function request(route, query, { method = "GET", body, signal, secr
   }
   // some refusals have status 200, as in Nomad; they have a reason like all others
   const reason = answer.headers.get("X-Encamp-Reason");
-  if (!answer.ok || reason) throw new ApiError(answer.status, reason ? unescaped(reason) : await answer.text());
-  return answer;
+  if (answer.ok && !reason) return answer;
+  const message = reason ? unescaped(reason) : await answer.text();
+  throw new ApiError(answer.status, message, answer.headers.get("X-Encamp-Cause"));
 }
 
 /** A header has only ASCII, and Python's escapes for the rest. */

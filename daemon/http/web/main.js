@@ -141,7 +141,7 @@ async function view(opened) {
 }
 
 async function failure(opened, error) {
-  if (error.status === 403 && error.message.includes('access = "open"')) return closed(opened);
+  if (error.cause === "http_closed") return closed(opened);
   // the token may have expired, or have been deleted, since the page was loaded; if that cannot be told, the refusal is shown
   if (error.status === 403 && session.token) await identify().catch(() => {});
   if (error.status === 403 && session.hasAcls && !session.token) return signIn(opened);
