@@ -25,6 +25,8 @@ _REPEAT_MIN_NS = 600 * NS_PER_S
 REJECTED = "a message was rejected: "
 #: the feature level of `Message.reported_ns`.
 PAGING_SINCE = 5
+#: the feature level of `Uptime.ended`.
+ENDS_SINCE = 6
 #: the alert that `notifier test` sends.
 TEST_ID = "cluster/test"
 NOTIFIERS_MAX, SILENCES_MAX, QUEUE_MAX = 50, 200, 100
@@ -128,12 +130,16 @@ class LostNode(Wire, frozen=True, kw_only=True):
 class Uptime(Wire, frozen=True, kw_only=True):
     """When a leader has last written, in the cluster's time and by its clock, and the last long gap."""
 
+    newer: ClassVar[dict[str, int]] = {"ended": ENDS_SINCE}
+
     alive_ns: int
     alive_day_ns: int
     outage_ns: int = 0
     outage_end_ns: int = 0
     #: by id: when conditions began that are not reported yet, in the cluster's time.
     pending: dict[str, int] = {}
+    #: by id: when conditions ended whose end is not reported yet, in the cluster's time.
+    ended: dict[str, int] = {}
 
 
 class Notifier(Wire, frozen=True, kw_only=True):

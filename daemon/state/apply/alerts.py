@@ -143,10 +143,8 @@ def apply_leader_alive(draft: Draft, command: LeaderAlive) -> None:
         gap_ns = max(gap_ns, command.day_ns - row.alive_day_ns)
     if gap_ns > OUTAGE_NS:
         row = replace(row, outage_ns=gap_ns, outage_end_ns=command.day_ns)
-    draft.put(
-        draft.tables.uptime,
-        replace(row, alive_ns=draft.time_ns, alive_day_ns=command.day_ns, pending=command.pending),
-    )
+    row = replace(row, pending=command.pending, ended=command.ended)
+    draft.put(draft.tables.uptime, replace(row, alive_ns=draft.time_ns, alive_day_ns=command.day_ns))
 
 
 @applies(FailingRoutesPut)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from daemon.model.acl import Sealed
-from daemon.model.alert import ALERTS_SINCE, OUTAGES_SINCE, Message, Notifier, Reported, Silence
+from daemon.model.alert import ALERTS_SINCE, ENDS_SINCE, OUTAGES_SINCE, Message, Notifier, Reported, Silence
 from daemon.model.ingress import FailingRoutes
 from daemon.state.commands.base import Command
 
@@ -69,12 +69,14 @@ class LeaderAlive(Command, frozen=True, kw_only=True):
     """Shows that there is a leader with a quorum, so that a time without one can be reported afterwards."""
 
     since: ClassVar[int] = OUTAGES_SINCE
+    newer: ClassVar[dict[str, int]] = {"ended": ENDS_SINCE}
 
     #: the time of day. It counts only for the first entry of a leader: cluster time stands still without servers.
     day_ns: int = 0
     is_first: bool = False
     #: as in `Uptime`.
     pending: dict[str, int] = {}
+    ended: dict[str, int] = {}
 
 
 class FailingRoutesPut(Command, frozen=True, kw_only=True):

@@ -12,7 +12,8 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from daemon.model.alert import UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.alert import ENDS_SINCE, UPTIME_NS, Alert, Reported, StoredNotifier
+from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
 from daemon.model.variable import APPLY_RECORDS
@@ -29,6 +30,7 @@ from daemon.server.controllers.ingress.status import Status as RouteStatus
 from daemon.server.controllers.subscriptions import Subscription, on_keys
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands import AlertsReport, LeaderAlive
+from daemon.state.job_index import JobKey
 from gossip import Status
 from plugins.loops import keep_running
 
@@ -63,8 +65,9 @@ class AlertController(Controller):
 
     def reset(self) -> None:
         """Forget all examinations, and the timers that are not stored."""
-        uptime = self._context.state.table("uptime").get("")
-        self._tracker = Tracker(uptime.pending if uptime is not None else None)
+        self._tracker = Tracker(self._context.state.table("uptime").get(""))
+        #: the jobs that had all their instances when they last had a problem, such as failing requests.
+        self._failed_at_full_strength: set[JobKey] = set()
         self._groupings: dict[str, Grouping] = {}
         #: a rule has failed in the last pass, so the absence of an alert says nothing.
         self._is_incomplete = False
@@ -114,6 +117,7 @@ class AlertController(Controller):
         await self._survey.refresh()
         began_s = clock.mono_s()
         healths = await self._context.health_of_jobs()
+        self._note_strengths(healths)
         reported = list(state.table("reported").values())
         self._tracker.update(
             self._derive(healths),
@@ -135,6 +139,17 @@ class AlertController(Controller):
                 self._groupings[command.name] = Grouping(sent_ns=command.time_ns)
         return wait_s
 
+    def _note_strengths(self, healths: conditions.Healths) -> None:
+        """Remember which jobs' problems are not a lack of instances."""
+        self._failed_at_full_strength &= healths.keys()
+        for key, health in healths.items():
+            if not health.severity.is_problem:
+                continue
+            if health.available < health.wanted - health.expected or health.health is JobHealth.RESTARTING:
+                self._failed_at_full_strength.discard(key)
+            else:
+                self._failed_at_full_strength.add(key)
+
     def _is_undecided(self, alert: Alert, healths: conditions.Healths) -> bool:
         """Whether the absence of this alert would not prove that its condition has ended."""
         if self._is_incomplete:
@@ -148,8 +163,12 @@ class AlertController(Controller):
             return True
         if not alert.job_id:
             return self._survey.is_undecided(alert)
-        health = healths.get((alert.namespace, alert.job_id))
-        return health is not None and health.is_undecided
+        key = alert.namespace, alert.job_id
+        health = healths.get(key)
+        if health is None or not health.is_undecided:
+            return False
+        # the instances that serve show whether requests still fail, so a long deployment need not be awaited
+        return not (health.available and key in self._failed_at_full_strength)
 
     def _report_all(self, reported: list[Reported]) -> list[AlertsReport]:
         """One command for each notifier. `reported`: what the notifiers have last said about each alert."""
@@ -224,12 +243,14 @@ class AlertController(Controller):
         row = state.table("uptime").get("")
         is_due = self._is_new or row is None or now_ns >= row.alive_ns + UPTIME_NS
         if is_due and state.feature_level >= LeaderAlive.since:
-            day_ns = self._context.clock.wall_ns()
-            await self._context.propose(
-                LeaderAlive(
-                    time_ns=now_ns, day_ns=day_ns, is_first=self._is_new, pending=self._tracker.pending
-                )
+            command = LeaderAlive(
+                time_ns=now_ns,
+                day_ns=self._context.clock.wall_ns(),
+                is_first=self._is_new,
+                pending=self._tracker.pending,
+                ended=self._tracker.ended if state.feature_level >= ENDS_SINCE else {},
             )
+            await self._context.propose(command)
             self._is_new = False
 
     def _failing_sets(self) -> list[Alert]:

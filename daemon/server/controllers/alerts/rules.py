@@ -13,11 +13,11 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier
+from daemon.model.alert import EVENT_NS, Alert, Notifier, Reported, Silence, StoredNotifier, Uptime
 from daemon.model.base import NS_PER_S
 
 #: a condition has ended when it has been absent for this long. Each relapse quadruples that, up to CLEAR_MAX_NS.
-CLEAR_NS, CLEAR_MAX_NS = 15 * NS_PER_S, 240 * NS_PER_S
+CLEAR_NS, CLEAR_MAX_NS = 15 * NS_PER_S, 120 * NS_PER_S
 #: how long after its end a condition that returns counts as a relapse.
 MEMORY_NS = 3600 * NS_PER_S
 #: how long an end is remembered while messages wait: a paging service needs those that no message lists.
@@ -53,6 +53,8 @@ class Span:
     critical_last_ns: int = 0
     #: the groups of its job that have been down meanwhile.
     down_groups: frozenset[str] = frozenset()
+    #: its absence has been certain for CLEAR_NS, so planned work that begins now has nothing to do with it.
+    has_ended: bool = False
 
     def note_critical(self, now_ns: int, previous_pass_ns: int) -> None:
         """Note that the condition is critical now. After a gap of CLEAR_NS, a new critical period begins."""
@@ -70,11 +72,12 @@ class Span:
 class Tracker:
     """The current alerts, and how long each has lasted."""
 
-    def __init__(self, inherited: Mapping[str, int] | None = None) -> None:
-        """`inherited`: the `pending` of the previous leader."""
-        self._inherited = inherited or {}
+    def __init__(self, inherited: Uptime | None = None) -> None:
+        """`inherited`: has the timers of the previous leader."""
         #: when some of the conditions began that no notifier has reported yet.
-        self.pending = dict(self._inherited)
+        self.pending = inherited.pending if inherited is not None else {}
+        #: when some of the conditions ended that are still open.
+        self.ended = inherited.ended if inherited is not None else {}
         self.alerts: dict[str, Alert] = {}
         self.spans: dict[str, Span] = {}
         self.now_ns = self.day_ns = 0
@@ -102,18 +105,22 @@ class Tracker:
         self._advance_spans(open_, is_undecided, now_ns)
         self.now_ns = now_ns
         self.day_ns = day_ns
-        self._inherited = {}
         unreported = (id_ for id_ in reversed(self.spans) if id_ in self.alerts and id_ not in open_)
         self.pending = {id_: self.spans[id_].first_ns for id_ in islice(unreported, _PENDING_MAX)}
+        ended = (id_ for id_, span in self.spans.items() if span.has_ended)
+        self.ended = {id_: self.spans[id_].last_ns for id_ in islice(ended, _PENDING_MAX)}
 
     def _begin_spans(self, open_: dict[str, Alert], now_ns: int, day_ns: int) -> None:
         """Begin a span for each condition that is new to this leader. `open_`: those reported as firing."""
         for id_, alert in (self.alerts | open_).items():
             if alert.status != "firing" or id_ in self.spans:
                 continue
-            first_ns = self._inherited.get(id_, now_ns)
+            first_ns = self.pending.get(id_, now_ns)
             since_ns = alert.since_ns or (day_ns - (now_ns - first_ns))
             span = Span(replace(alert, since_ns=since_ns), first_ns, now_ns)
+            if id_ in open_ and id_ in self.ended:
+                span.last_ns = self.ended[id_]
+                span.has_ended = True
             if id_ in open_ and alert.critical:
                 # an earlier leader has reported this outage, so it must not look like a relapse
                 span.critical_first_ns = 1  # earlier than any report; 0 would mean "never critical"
@@ -135,10 +142,13 @@ class Tracker:
                 elif is_undecided(span.alert):
                     span.prolong(now_ns)
                 span.last_ns = now_ns
-            elif not has_ended_unreported and is_undecided(span.alert):
+                span.has_ended = False
+            elif not (span.has_ended or has_ended_unreported) and is_undecided(span.alert):
                 span.prolong(now_ns)
-            elif now_ns - span.last_ns >= CLEAR_NS and id_ not in open_:
-                del self.spans[id_]
+            elif now_ns - span.last_ns >= CLEAR_NS:
+                span.has_ended = True
+                if id_ not in open_:
+                    del self.spans[id_]
 
     def note_down_groups(self, id_: str, names: frozenset[str]) -> None:
         """Note which groups of a job are down. A further group is a new outage, although the alert is open."""
