@@ -28,6 +28,8 @@ _FLAPPING_NS = PERIOD_MINUTES * 60 * NS_PER_S
 _REBOOT_NS = 300 * NS_PER_S
 #: a token expires soon in the last quarter of its life, but not earlier than this.
 _TOKEN_WARNING_NS = 7 * 24 * _HOUR_NS
+#: a token that lives no longer than this is meant to expire, as one for a day's work is.
+_SHORT_TOKEN_NS = 24 * _HOUR_NS
 #: a drain without a deadline, or one step of a volume operation, is overdue after this time.
 _DRAIN_NS, _VOLUME_STEP_NS = _HOUR_NS, 6 * _HOUR_NS
 
@@ -225,9 +227,11 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
     """The alerts about tokens that are in use and expire soon. `used_ns`: the last use of each, by accessor."""
     for accessor in sorted(used_ns):
         token = state.acl.tokens.get(accessor)
-        if token is None:
+        if token is None or token.is_expired(day_ns):
             continue
         life_ns = token.expiration_time_ns - token.create_time_ns
+        if life_ns <= _SHORT_TOKEN_NS:
+            continue
         warning_period_ns = min(life_ns // 4, _TOKEN_WARNING_NS)
         warn_from_ns = token.expiration_time_ns - warning_period_ns
         is_in_use = used_ns[token.accessor_id] > warn_from_ns - 3 * warning_period_ns
@@ -235,10 +239,9 @@ def of_tokens(state: State, used_ns: Mapping[str, int], day_ns: int) -> Iterator
             continue
         if _is_from_login(state, token):
             continue  # its user can simply log in again
-        verb = "has expired" if token.is_expired(day_ns) else "expires"
         yield Alert(
             id=f"cluster/token/{token.accessor_id[:8]}",
-            summary=f"the token {token.name!r} is in use, and {verb} at {iso(token.expiration_time_ns, UTC)}",
+            summary=f"the token {token.name!r} is in use, and expires at {iso(token.expiration_time_ns, UTC)}",
             since_ns=warn_from_ns,
             details=("Replace it with `encamp acl token create`, and then delete it.",),
         )

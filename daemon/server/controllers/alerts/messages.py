@@ -80,6 +80,8 @@ def _explanation(state: State, job: Job, alert: Alert, now_ns: int, *, is_brief:
 def _unrepaired(state: State, alert: Alert) -> tuple[str, ...]:
     """The details of a resolved alert: how it has ended without a recovery, or nothing after a recovery."""
     job = state.job(alert.namespace, alert.job_id)
+    if alert.id.startswith("cluster/token/"):
+        return ("The token has expired, or was deleted.",)  # nothing prolongs a token
     if _is_gone(state, alert):
         return ("It was removed from the cluster.",)
     if (node := state.node(alert.node_id)) is not None and node.lost:
@@ -110,8 +112,6 @@ def _is_gone(state: State, alert: Alert) -> bool:
             return name not in state.table("notifiers")
         case ["cluster", "server", name]:
             return all(name not in (server.name, server.id) for server in state.servers())
-        case ["cluster", "token", _]:
-            return True  # nothing prolongs a token
         case ["deployment", namespace, *path]:
             return state.variables.get(namespace, "/".join(path)) is None
     return False

@@ -23,6 +23,7 @@ from daemon.model.write import WriteId
 from daemon.notify.outcome import Outcome
 from daemon.rpc.dispatch import handles
 from daemon.server.config import ServerConfig
+from daemon.server.controllers.alerts import cluster_conditions
 from plugins.loops import failing_loops, keep_running
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.clusterkit import Network
@@ -390,7 +391,9 @@ async def test_a_loop_counts_as_failing_from_its_fifth_failure_until_it_runs_aga
     task.cancel()
 
 
-async def test_a_token_in_use_is_reported_before_it_expires(kit, got):
+async def test_a_token_in_use_is_reported_until_it_expires_unless_its_life_is_short(kit, got, monkeypatch):
+    monkeypatch.setattr(cluster_conditions, "_SHORT_TOKEN_NS", 1000 * S)
+
     class Agent:
         @handles(api.AGENT_DIAGNOSE)
         async def diagnose(self, request, call):
@@ -398,16 +401,18 @@ async def test_a_token_in_use_is_reported_before_it_expires(kit, got):
                 wall_ns=time_ns(), disk_free_bytes=1 << 40, token_use=kit.server.acl.token_use
             )
 
-    async def create(name):
+    async def create(name, life_s=1200):
         wanted = Token(name=name, type="management")
-        return (await do(kit, api.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=1200 * S)).token
+        return (await do(kit, api.TOKEN_PUT, acl_token=wanted, expiration_ttl_ns=life_s * S)).token
 
     kit.dispatcher.add(Agent())
     await notifier(kit)
     await create("unused")
     token = await create("ci")
+    daily = await create("alice", life_s=1000)
     await got.within(1)
     await ask(kit, api.JOB_LIST, token)
+    await ask(kit, api.JOB_LIST, daily)
     id_ = f"cluster/token/{token.accessor_id[:8]}"
     assert await got.within(890) == []
     assert await got.within(100) == [{id_: "firing"}]
@@ -415,8 +420,11 @@ async def test_a_token_in_use_is_reported_before_it_expires(kit, got):
     assert token.secret_id not in str(got.messages)
     kit.server.acl.token_use.clear()
     await kit.server.without_services(lambda: asyncio.sleep(0))
-    assert await got.within(400) == [], "neither a new leader nor its expiry is a recovery"
+    assert await got.within(200) == [], "a new leader is no recovery"
     assert [each.id for each in (await do(kit, api.ALERT_LIST)).alerts] == [id_]
+    assert await got.within(40) == [{id_: "resolved"}]
+    assert "without a recovery" in got.messages[-1]["title"]
+    assert "has expired" in got.messages[-1]["text"]
 
 
 async def test_a_refused_commit_is_reported_and_quoted_only_to_readers_of_its_record(kit, got):
